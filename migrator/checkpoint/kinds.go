@@ -71,7 +71,7 @@ var Kinds = []Row{
 	{Directory, ofType(syscall.S_IFDIR, false), fileFlags, "directories", "removed ones", upTo(1)},
 	{FIFO, ofType(syscall.S_IFIFO, false), anyFlags | syscall.O_ASYNC, "FIFOs within the job", "those with an end elsewhere", pipes},
 	{PipeEnd, func(s Seen) bool { return s.Mode&syscall.S_IFMT == syscall.S_IFIFO }, anyFlags | syscall.O_ASYNC, "pipes within the job", "those with an end elsewhere; packet mode", pipes},
-	{SocketEnd, linked("socket:"), anyFlags | syscall.O_ASYNC, "connections within the job, TCP listeners", "other connections; descriptors, connections or unsent bytes that wait", sockets},
+	{SocketEnd, linked("socket:"), anyFlags | syscall.O_ASYNC, "connections within the job and to SSSD, TCP listeners", "other connections; descriptors, connections or unsent bytes that wait", sockets},
 	{Endpoint, nil, 0, "Unix listeners, UDP and other unconnected sockets, waiting datagrams", "other families; filters, multicast groups; empty datagrams, and those of other senders", sockets},
 	{EventFD, linked("anon_inode:[eventfd]"), anyFlags, "eventfd", "one that another process has", upTo(2)},
 	{SignalFD, linked("anon_inode:[signalfd]"), anyFlags, "signalfd", "", upTo(1)},

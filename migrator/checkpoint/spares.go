@@ -5,6 +5,7 @@ import (
 	"cmp"
 	"fmt"
 	"io"
+	"os"
 	"slices"
 	"syscall"
 
@@ -27,7 +28,8 @@ func (j *Job) AddSpares(take func(Frame) error) error {
 	left := int64(maxSpares)
 	bySize := func(a, b File) int { return cmp.Compare(a.Size, b.Size) }
 	for _, f := range slices.SortedFunc(slices.Values(j.Files), bySize) {
-		if f.Sum == "" || slices.Contains(rewritten, f.Path) || !f.Writes() && f.Mtime < began {
+		mayBeOwn := f.Mtime >= began && f.Owner != nil && int(f.Owner.UID) == os.Geteuid() && !IsSSSDCache(f.Path)
+		if f.Sum == "" || slices.Contains(rewritten, f.Path) || !f.Writes() && !mayBeOwn {
 			continue
 		}
 		i := slices.IndexFunc(j.Copies, func(c Copy) bool { return c.Path == f.Path })

@@ -114,7 +114,7 @@ func judge(o Options, others *outside, f eligible.Facts) (rs image.Refusals) {
 		file, _ := kern.Cached(procfs.Default.MapFile(f.PID, s.Area.Range)) // zero if the area has gone
 		if s.Kind == eligible.SharedSysV {
 			rs = append(rs, systemV(f.PID))
-		} else if i >= 0 && isUnnamed(s.Area.Name, file) && !s.Statistics {
+		} else if i >= 0 && isUnnamed(s.Area.Name, file) && !s.Statistics && !checkpoint.IsSSSDCache(checkpoint.Text(s.Area.Name)) {
 			rs = append(rs, image.Refusal{What: eligible.SharedMemory, Why: "It shares memory with a process that is not its descendant; save their common ancestor.",
 				Evidence: fmt.Sprintf("processes %d and %d map %s", f.PID, s.Others[i].PID, s.Area.Name)})
 		} else if i >= 0 {

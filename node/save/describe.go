@@ -75,6 +75,7 @@ func (s *saver) describe(order []int) (_ *checkpoint.Job, err error) {
 			p.OOMScore, _ = strconv.Atoi(strings.TrimSpace(string(score))) // the kernel prints a number
 			filter, _ := procfs.Default.Read(pid, "coredump_filter")       // a kernel without core files lacks it
 			p.CoreFilter = strings.TrimSpace(string(filter))
+			files.judgeLookups(m, p.FDs)
 			p.LoginUID = checkpoint.LoginUIDOf(pid)
 			if l := m.P.Leader(); l.Halted {
 				p.StopSignal = l.HaltedBy

@@ -115,6 +115,7 @@ func (f *files) finishSockets() {
 			s.Busy = true
 		}
 		switch other := f.outside.of(s.facts).pid; {
+		case s.leadsToSSSD() && !s.Busy:
 		case other != 0:
 			f.refuse(Connection, why, "%v, which process %d has too", s.holder, other)
 		case saved.Lone && saved.Ended:

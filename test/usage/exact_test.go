@@ -60,6 +60,23 @@ func TestKindsContinue(t *testing.T) {
 		u.saveAndEnd("", u.begin(`printf 77 >/proc/self/loginuid; sh -c ': >ready; until [ -e go ]; do sleep 0.05; done; cat /proc/self/loginuid'`))
 		u.expect("touch go; mosixctl restart saved; cat out", 0, `^mosixctl: Checkpoint.*\n77$`)
 	})
+	scene("user-of-sssd", func(u login) {
+		const cache = "/var/lib/sss/mc/passwd"
+		u.root().run("mount -t tmpfs -o mode=755 sssd /var/lib; mkdir -p /var/lib/sss/{mc,pipes}; printf old >" + cache)
+		defer u.root().run("umount -l /var/lib")
+		u.root().background("kinds sssd")
+		u.await("ls", "listens")
+		pid := u.begin("kinds lookup")
+		u.await("ps -o state= "+pid, "S")
+		u.expect("mosixctl checkpoint --stop "+pid+" saved", 3, `waits for an answer of SSSD`)
+		u.await("touch answer; ls", "answered")
+		u.saveAndEnd("", pid)
+		u.root().run("rm " + cache + "; printf new >" + cache)
+		pid = u.detach(pid)
+		u.run("mosixctl migrate " + pid + " n2")
+		u.saveAndEnd("", pid)
+		u.expect("touch go; mosixctl restart saved || :; cat out", 0, notices+`whole$`)
+	})
 	scene("deadline", func(u login) {
 		u.run("mosixctl checkpoint --stop " + u.begin("kinds deadline") + " saved; touch go")
 		u.forge(func(m *checkpoint.Manifest) { m.Monotonic, m.SavedUnixMS = m.Monotonic-30e9, m.SavedUnixMS-30e3 })

@@ -151,7 +151,7 @@ func (f *files) open() error {
 	}
 	f.opened = make([]int, len(f.r.Files))
 	for i := range f.r.Files {
-		if x := &f.r.Files[i]; makers[x.Kind] == nil {
+		if x := &f.r.Files[i]; makers[x.Kind] == nil && f.cacheOf(x) == checkpoint.None {
 			f.opened[i] = f.lockedAlready(i, f.openNamed(x))
 		}
 	}
@@ -165,8 +165,11 @@ func (f *files) open() error {
 	for i := range f.r.Files {
 		x := &f.r.Files[i]
 		var err error
-		if maker := makers[x.Kind]; maker != nil {
+		maker, cache := makers[x.Kind], f.cacheOf(x)
+		if maker != nil {
 			f.opened[i], err = maker(f, x)
+		} else if cache != checkpoint.None {
+			f.opened[i], err = f.again(f.objects[cache], x.Flags)
 		}
 		if err == nil && x.Kind != checkpoint.Standard && x.Flags&oPath == 0 && !slices.Contains(f.unopened, x) {
 			err = setState(f.opened[i], x)

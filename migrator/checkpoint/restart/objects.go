@@ -108,6 +108,19 @@ func isDevZero(o *checkpoint.Object) bool {
 	return o.Use == checkpoint.Library && o.Path == "/dev/zero"
 }
 
+// isCache reports whether o is a cache of SSSD. The job gets a copy without a name; see checkpoint.IsSSSDCache.
+func isCache(o checkpoint.Object) bool {
+	return o.Use == checkpoint.Library && checkpoint.IsSSSDCache(o.Path)
+}
+
+// cacheOf returns the index of the object that is the file x and a cache, or checkpoint.None.
+func (f *files) cacheOf(x *checkpoint.File) int {
+	if x.Kind != checkpoint.Regular || x.Writes() {
+		return checkpoint.None
+	}
+	return slices.IndexFunc(f.r.Objects, func(o checkpoint.Object) bool { return o.Path == x.Path && isCache(o) })
+}
+
 // openObject opens /dev/zero, or the regular file that is now at the path of o. It returns nil if there is none.
 func (f *files) openObject(o *checkpoint.Object) (*os.File, error) {
 	access := os.O_RDONLY
@@ -117,6 +130,9 @@ func (f *files) openObject(o *checkpoint.Object) (*os.File, error) {
 	case checkpoint.Shared:
 		access = os.O_RDWR
 		f.refuseInUse(o.Path)
+	}
+	if isCache(*o) {
+		return nil, nil
 	}
 	if isDevZero(o) {
 		return os.Open(string(o.Path))

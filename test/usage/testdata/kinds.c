@@ -320,6 +320,32 @@ static void suspended(void) {
 	_exit(0);
 }
 
+static const struct sockaddr_un sssd_address = {AF_UNIX, "/var/lib/sss/pipes/nss"};
+
+// sssd plays that service for one client, and answers when the file "answer" exists.
+static void sssd(void) {
+	int listener = socket(AF_UNIX, SOCK_STREAM, 0);
+	umask(0);
+	MUST(!bind(listener, &sssd_address, sizeof sssd_address) && !listen(listener, 1) && !close(creat("listens", 0644)));
+	int client = accept(listener, NULL, NULL);
+	await("answer");
+	MUST(write(client, "name", 4) == 4);
+	expect(client, "");
+}
+
+// lookup plays the library of SSSD. That renews a cache without a name, and a connection that has hung up.
+static void lookup(void) {
+	struct stat st;
+	struct pollfd service = {socket(AF_UNIX, SOCK_STREAM, 0), POLLIN};
+	int cache = open("/var/lib/sss/mc/passwd", O_RDONLY);
+	char *entries = mmap(NULL, 3, PROT_READ, MAP_SHARED, cache, 0);
+	MUST(!connect(service.fd, &sssd_address, sizeof sssd_address) && !close(creat("ready", 0644)) && poll(&service, 1, 300000) == 1);
+	expect(service.fd, "name");
+	MUST(!close(creat("answered", 0644)));
+	await("go");
+	MUST(!strcmp(entries, "old") && !fstat(cache, &st) && st.st_nlink == 0 && poll(&service, 1, 0) == 1 && service.revents & POLLHUP);
+}
+
 static void semaphore(void) {
 	int id = semget(IPC_PRIVATE, 1, 0600);
 	MUST(!semop(id, &(struct sembuf){0, 1, 0}, 1)), saved(), MUST(!semctl(id, 0, IPC_RMID));
@@ -412,5 +438,6 @@ int main(int argc, char **argv) {
 	KIND(sockets) KIND(fifo) KIND(timers) KIND(children) KIND(ring) KIND(names) KIND(rewrite) KIND(clocks) KIND(settings)
 	KIND(stops) KIND(continued) KIND(siblings) KIND(attribute) KIND(semaphore) KIND(table) KIND(corked) KIND(packets) KIND(locked)
 	KIND(zombie) KIND(event) KIND(network) KIND(deadline) KIND(queue) KIND(options) KIND(controls) KIND(suspended)
+	KIND(sssd) KIND(lookup)
 	return 2;
 }
