@@ -1,5 +1,5 @@
 // Package checkpoint is the format of saved jobs: the directory, and the stream in which an agent sends a
-// job to mosixctl. docs/checkpoints.md describes it. Its one invariant: a manifest exists only when all
+// job to mosixctl. docs/checkpoint-reference.md describes it. Its one invariant: a manifest exists only when all
 // that it refers to is on the disk, and nothing that a manifest refers to ever changes.
 //
 // Only mosixctl touches a directory, with the rights of its user. No agent reads or writes one.

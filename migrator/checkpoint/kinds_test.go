@@ -16,7 +16,7 @@ func TestManualHasTheKinds(t *testing.T) {
 		names = append(names, a.Name)
 	}
 	table += "| areas with the VmFlags `" + strings.Join(AreaFlags, " ") + "` | other flags |\n| " + strings.Join(names, ", ") + " |"
-	if !strings.Contains(string(must(os.ReadFile("../../docs/checkpoints.md"))), table) {
-		t.Errorf("docs/checkpoints.md must have this table:\n%s", table)
+	if !strings.Contains(string(must(os.ReadFile("../../docs/checkpoint-reference.md"))), table) {
+		t.Errorf("docs/checkpoint-reference.md must have this table:\n%s", table)
 	}
 }

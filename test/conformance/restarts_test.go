@@ -21,7 +21,7 @@ type excuse struct {
 	whileSaved bool   // it can also fail if no restart follows the checkpoint
 }
 
-// knownAfterRestart lists the cases that show an open fault of docs/checkpoints.md. Each must show
+// knownAfterRestart lists the cases that show an open fault of docs/checkpoint-reference.md. Each must show
 // it, if necessary at further moments. When you fix one, remove its line.
 var knownAfterRestart = map[string]excuse{
 	"self/stat_counts_processor_time": {check: "ticks of 10 ms"},

@@ -13,7 +13,7 @@ import (
 	"mosix/test/soak"
 )
 
-// knownAfterRestart matches the open faults in docs/checkpoints.md.
+// knownAfterRestart matches the open faults in docs/checkpoint-reference.md.
 var knownAfterRestart = regexp.MustCompile(`: (ino|dev|atime|btime)$`)
 
 // TestRestarts saves each script with --stop at a random moment, and restarts it. A refused one must be right too.

@@ -43,7 +43,8 @@ ones. If it would gain other rights, such as a larger bounding set, it is refuse
 
 Files are opened again by path and position. What the job has written to them since the checkpoint is
 taken back, and kept in DIR. If another program may have changed an open file, the job is refused.
-Other files stay as they are, except in the directory of checkpoint --with. Temporary files that are
+Other files stay as they are, with a warning, except in the directory of checkpoint --with. Closed logs
+of run --checkpoint are cut back too, if the job is alone in its directory. Temporary files that are
 gone are made again. If a library has changed, the job uses the saved one. A job that has finished, or
 that still runs on another node that shares DIR, is refused.
 
