@@ -7,6 +7,7 @@ import (
 	"os"
 	"runtime"
 	"sync"
+	"syscall"
 	"unsafe"
 
 	"golang.org/x/sys/unix"
@@ -20,15 +21,6 @@ func SocketOption(fd, level, name int) []byte {
 		return nil
 	}
 	return b[:min(n, uint32(len(b)))]
-}
-
-// SignalOwner returns the struct f_owner_ex of a descriptor, and its F_GETSIG.
-func SignalOwner(fd int) (owner [2]int32, sig int, err error) {
-	if _, _, errno := unix.Syscall(unix.SYS_FCNTL, uintptr(fd), unix.F_GETOWN_EX, uintptr(unsafe.Pointer(&owner))); errno != 0 {
-		return owner, 0, errno
-	}
-	sig, err = Fcntl(fd, unix.F_GETSIG, 0)
-	return owner, sig, err
 }
 
 // Timerfd returns a new timerfd.
@@ -163,4 +155,16 @@ func AwaitTimers() {
 		}
 	}
 	wg.Wait()
+}
+
+// completeName gives an abstract Unix address all its bytes, by getsockname or getpeername. Package syscall ends
+// it at the first zero.
+func completeName(a syscall.Sockaddr, call uintptr, fd int) {
+	const pathAt = 2
+	var b [unix.SizeofSockaddrAny]byte
+	n := uint32(len(b))
+	_, _, errno := unix.Syscall(call, uintptr(fd), uintptr(unsafe.Pointer(&b)), uintptr(unsafe.Pointer(&n)))
+	if u, ok := a.(*syscall.SockaddrUnix); ok && errno == 0 && n > pathAt && b[pathAt] == 0 {
+		u.Name = "@" + string(b[pathAt+1:n])
+	}
 }

@@ -1,5 +1,5 @@
 // Package checkpoint is the format of saved jobs: the directory, and the stream in which an agent sends a
-// job to mosixctl. docs/checkpoints.md describes it. Its one invariant: a manifest exists only when all
+// job to mosixctl. docs/checkpoint-reference.md describes it. Its one invariant: a manifest exists only when all
 // that it refers to is on the disk, and nothing that a manifest refers to ever changes.
 //
 // Only mosixctl touches a directory, with the rights of its user. No agent reads or writes one.
@@ -49,8 +49,10 @@ type Job struct {
 	Terminal *Terminal   `json:"terminal,omitempty"` // nil unless the job was in the foreground
 	Copies   []Copy      `json:"copies,omitempty"`
 	Folder   *Folder     `json:"folder,omitempty"` // the user has given it to the job alone
+	Workdir  *Workdir    `json:"workdir,omitempty"`
 	Scratch  []Scratch   `json:"scratch,omitempty"`
 	Omitted  []Text      `json:"omitted,omitempty"` // would be Scratch; see WhyOmitted
+	Unsaved  []Text      `json:"unsaved,omitempty"` // would be Scratch that is Doubtful
 	Crowded  []Text      `json:"crowded,omitempty"` // files that another process had open for writing too
 	Held     bool        `json:"held,omitempty"`    // in a stream: the agent keeps the job frozen until it gets a Done
 }
@@ -93,6 +95,7 @@ type Process struct {
 	Continued   bool        `json:"continued,omitempty"` // SIGCONT has ended a stop, and its parent has not waited for that
 	OOMScore    int         `json:"oom_score_adj,omitempty"`
 	CoreFilter  string      `json:"coredump_filter,omitempty"` // in hexadecimal
+	LoginUID    *uint32     `json:"loginuid,omitempty"`        // nil: not set
 
 	Space  int  `json:"space"` // the number under which the stream has sent its memory
 	Memory Runs `json:"memory,omitempty"`
@@ -138,7 +141,7 @@ type FD struct {
 	CloseOnExec bool         `json:"close_on_exec,omitempty"`
 	Locks       []Lock       `json:"locks,omitempty"`        // the locks that the process takes through it
 	Watches     []Watch      `json:"watches,omitempty"`      // for the first descriptor of an epoll instance
-	Owner       *SignalOwner `json:"signal_owner,omitempty"` // for the first descriptor of a pipe or a socket
+	Owner       *SignalOwner `json:"signal_owner,omitempty"` // for the first descriptor of a file
 }
 
 // SignalOwner has the arguments of F_SETOWN_EX and F_SETSIG.

@@ -37,22 +37,26 @@ type files struct {
 	ended     time.Time // see checkpoint.Dir.Ended
 	rehearsal bool
 	refusals  image.Refusals
+	warnings  []string
 
-	opened   []int         // a descriptor for each of Job.Files
-	objects  []int         // a descriptor for each of Job.Objects
-	readOnly []int         // likewise, for mappings that mprotect must not make writable
-	dirs     []os.FileInfo // the working directory of each of Job.Processes
-	pipes    []int         // open only during open
+	opened   []int          // a descriptor for each of Job.Files
+	objects  []int          // a descriptor for each of Job.Objects
+	readOnly []int          // likewise, for mappings that mprotect must not make writable
+	dirs     []os.FileInfo  // the working directory of each of Job.Processes
+	pipes    []int          // open only during open
+	pipeEnds map[[2]int]int // likewise: the results of pipe(2), by the descriptor in pipes and the access mode
 	sockets  []int
 	all      []int
 	unopened []*checkpoint.File // a rehearsal could not open them without a chmod
 
-	rewinds  []rewind
-	removals []string // these two are for the Folder
-	renewals []func() error
-	later    []string          // see Job.Later
-	crowded  []checkpoint.Text // outputs that keep the bytes of other programs
-	undo     []func() error    // for a job that does not start
+	spares    map[checkpoint.Text]checkpoint.Copy
+	rewinds   []rewind
+	removals  []string // these two are for the Folder and the Workdir
+	renewals  []func() error
+	later     []string          // see Job.Later
+	leftovers []string          // see Job.Leftovers
+	crowded   []checkpoint.Text // outputs that keep the bytes of other programs
+	undo      []func() error    // for a job that does not start
 }
 
 func newFiles(r *checkpoint.Reader, o Options) (*files, error) {
@@ -142,24 +146,30 @@ func (f *files) open() error {
 			return err
 		}
 	}
+	if err := f.remakeSpares(); err != nil {
+		return err
+	}
 	f.opened = make([]int, len(f.r.Files))
 	for i := range f.r.Files {
-		if x := &f.r.Files[i]; makers[x.Kind] == nil {
+		if x := &f.r.Files[i]; makers[x.Kind] == nil && f.cacheOf(x) == checkpoint.None {
 			f.opened[i] = f.lockedAlready(i, f.openNamed(x))
 		}
 	}
 	if err := f.openObjects(); err != nil || len(f.refusals) > 0 {
 		return err
 	}
-	defer closeAll(&f.pipes)
+	defer f.closePipes()
 	if err := cmp.Or(f.asMaker(f.makePipes), f.makeSockets()); err != nil {
 		return err
 	}
 	for i := range f.r.Files {
 		x := &f.r.Files[i]
 		var err error
-		if maker := makers[x.Kind]; maker != nil {
+		maker, cache := makers[x.Kind], f.cacheOf(x)
+		if maker != nil {
 			f.opened[i], err = maker(f, x)
+		} else if cache != checkpoint.None {
+			f.opened[i], err = f.again(f.objects[cache], x.Flags)
 		}
 		if err == nil && x.Kind != checkpoint.Standard && x.Flags&oPath == 0 && !slices.Contains(f.unopened, x) {
 			err = setState(f.opened[i], x)
@@ -233,7 +243,7 @@ func (f *files) openNamed(x *checkpoint.File) int {
 	if x.Kind == checkpoint.Special && !x.Writes() && strings.HasPrefix(path, "/sys/fs/cgroup/") {
 		path = inLivingGroup(path)
 	}
-	fd, err := f.own(f.openOutput(path, x.Flags&openFlags, x.Inode, x.Owner))
+	fd, err := f.own(f.openOutput(path, x.Flags&(openFlags|f.harmlessFlags(path)), x.Inode, x.Owner))
 	if err == errReadOnly {
 		f.unopened = append(f.unopened, x)
 		fd, err = f.own(f.openPath(path, oPath, x.Inode))
@@ -261,6 +271,18 @@ func (f *files) openNamed(x *checkpoint.File) int {
 		f.compare(x, fd, &st)
 	}
 	return fd
+}
+
+// harmlessFlags returns those of O_DIRECTORY and O_NOFOLLOW that do not keep openPath from opening path. F_GETFL shows them.
+func (f *files) harmlessFlags(path string) (flags int) {
+	st, err := os.Lstat(path)
+	if err == nil && st.IsDir() {
+		flags |= syscall.O_DIRECTORY
+	}
+	if err == nil && st.Mode().Type() != fs.ModeSymlink && len(f.lesser) == 0 {
+		flags |= syscall.O_NOFOLLOW
+	}
+	return flags
 }
 
 // lockedAlready returns an inherited descriptor that has the exclusive locks of the job's file i, as under flock(1).
@@ -309,6 +331,9 @@ func (f *files) compare(x *checkpoint.File, fd int, st *syscall.Stat_t) {
 	}
 	if !x.Writes() && st.Ino == x.Inode && st.Size == x.Size && !x.FullyCovered() {
 		same = false // only its mtime shows a change in the middle
+	}
+	if !same && f.planSpare(x, fd, st) {
+		return
 	}
 	switch {
 	case st.Size < x.Size:

@@ -35,7 +35,7 @@ type Options struct {
 	Remedy string
 	// Force accepts files that have changed, and lets root use a checkpoint that a user has saved.
 	Force bool
-	// Strict refuses the job if Job.Later would name a file.
+	// Strict refuses the job if Job.Later would name a file, or if a temporary file is lost.
 	Strict bool
 	// MyRights accepts that the job gets rights of this process that it did not have, or may not have had.
 	MyRights bool
@@ -46,6 +46,9 @@ type Options struct {
 	Agent  Agent
 	// Ready is called when the job could run, before any file is changed. An error ends the restart. It may be nil.
 	Ready func() error
+	// Tell is called when the files are put back. It may append to standard error, also if the job
+	// writes that file. It may be nil.
+	Tell func(*Job)
 	// Starting is called just before the job runs. It may be nil.
 	Starting func(*Job)
 	// Status gets the wait statuses of the first process, if the caller does not wait for them.
@@ -57,21 +60,18 @@ type PathMap struct{ Old, New string }
 
 // Job is a job that runs.
 type Job struct {
-	PID      int         // of its first process, as this process sees it
-	InnerPID id.HomePID  // as the job sees it
-	Roots    []int       // the commands of its pipeline; the first is PID
-	Group    int         // the process group that wants the terminal; 0: that of this process
-	Detached bool        // it is in another session
-	Modes    *kern.Modes // of its terminal, or nil
-	Leaped   bool        // its clocks have leaped forward, because it cannot have a time namespace
-	OwnUsers bool        // it is in a user namespace
-	Withheld bool        // its processes of root have got no capabilities, because its checkpoint has format 1
-	Joined   []uint32    // the groups of this process that it did not have
-	Version  int
-	Cuts     []Cut
-	Outputs  []string          // the files that it writes
-	Later    []string          // files that it may have written since the checkpoint, and that stay as they are
-	Grown    []checkpoint.Text // files in which it writes behind the bytes of others
+	PID       int         // of its first process, as this process sees it
+	InnerPID  id.HomePID  // as the job sees it
+	Roots     []int       // the commands of its pipeline; the first is PID
+	Group     int         // the process group that wants the terminal; 0: that of this process
+	Detached  bool        // it is in another session
+	Modes     *kern.Modes // of its terminal, or nil
+	Version   int
+	Cuts      []Cut
+	Outputs   []string // the files that it writes
+	Later     []string // files that it may have written since the checkpoint, and that stay as they are
+	Leftovers []string // names that its crashed run has probably made; see checkpoint.Retry
+	Warnings  []string // a sentence for each thing that is not as it was
 
 	status *os.File
 	others []*os.File // pidfds of the other roots
@@ -132,6 +132,9 @@ func Start(dir *checkpoint.Dir, r *checkpoint.Reader, o Options) (job *Job, err 
 	if f.refusals = append(judge(r.Manifest), f.grant.judge(o)...); len(f.refusals) == 0 { // open makes missing files
 		if err = f.openScratch(); err == nil {
 			err = f.open()
+		}
+		if err == nil {
+			err = f.planWorkdir()
 		}
 		f.judgeClosed()
 	}
@@ -215,10 +218,7 @@ func (t *tree) launch(dir *checkpoint.Dir) (job *Job, err error) {
 		return nil, err
 	}
 	first, r := &t.job.Processes[0], t.record
-	job = &Job{Version: t.r.Version, Later: t.later, Grown: t.crowded, PID: t.members[0].P.PID, InnerPID: first.PID, Detached: t.Detach, Leaped: t.mayLeap, OwnUsers: t.ownUsers, Withheld: t.grant.withholds(), status: t.status}
-	if !t.Rehomed {
-		job.Joined = t.grant.newGroups()
-	}
+	job = &Job{Version: t.r.Version, Later: t.later, Leftovers: t.leftovers, PID: t.members[0].P.PID, InnerPID: first.PID, Detached: t.Detach, status: t.status}
 	if terminal := t.job.Terminal; terminal != nil {
 		job.Modes, first = &terminal.Modes, &t.job.Processes[terminal.Foreground]
 	}
@@ -257,6 +257,10 @@ func (t *tree) launch(dir *checkpoint.Dir) (job *Job, err error) {
 		return nil, err
 	}
 	t.undo = nil
+	job.Warnings = t.allWarnings()
+	if err := t.tell(job); err != nil {
+		return nil, err
+	}
 	if closeAll(&t.all); t.Starting != nil { // the job may close a pipe at once, and expect its end
 		t.Starting(job)
 	}

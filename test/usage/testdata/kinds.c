@@ -7,6 +7,8 @@
 #include <linux/filter.h>
 #include <linux/io_uring.h>
 #include <linux/seccomp.h>
+#include <netinet/tcp.h>
+#include <poll.h>
 #include <sched.h>
 #include <signal.h>
 #include <stdio.h>
@@ -69,6 +71,45 @@ static void sockets(void) {
 	MUST(recvfrom(in, &size, 1, MSG_PEEK, &from, &n) == 1 && from.sin_port == own.sin_port);
 	MUST(!getsockopt(in, SOL_SOCKET, SO_RCVBUF, &size, &(socklen_t){4}) && size == 40000);
 	for (int i = 0; i < 3; i++) MUST(write(senders[i], "3", 1) == 1), expect(receivers[i], "one"), expect(receivers[i], "two"), expect(receivers[i], "3");
+}
+
+static void set_option(int fd, int level, int name, int value) { MUST(!setsockopt(fd, level, name, &value, sizeof value)); }
+
+static int option(int fd, int level, int name) {
+	int value = -1;
+	getsockopt(fd, level, name, &value, &(socklen_t){sizeof value});
+	return value;
+}
+
+// Sockets keep rare options, their whole names, and what shutdown has closed.
+static void options(void) {
+	enum { BUF_LOCK = 72 };
+	struct sockaddr_un names[] = {{AF_UNIX, "bound"}, {AF_UNIX, "\0padded\0name"}};
+	struct sockaddr_in foreign = {AF_INET, 0, {inet_addr("192.0.2.1")}, {0}};
+	int udp = socket(AF_INET, SOCK_DGRAM, 0), tcp = socket(AF_INET, SOCK_STREAM, 0), bound[2], deaf[2], mute[2];
+	for (int i = 0; i < 2; i++) MUST(!bind(bound[i] = socket(AF_UNIX, SOCK_STREAM, 0), &names[i], sizeof *names));
+	MUST(!socketpair(AF_UNIX, SOCK_DGRAM, 0, deaf) && !shutdown(deaf[0], SHUT_RD));
+	MUST(!socketpair(AF_UNIX, SOCK_DGRAM, 0, mute) && write(mute[0], "last", 4) == 4 && !shutdown(mute[0], SHUT_WR));
+	set_option(udp, IPPROTO_IP, IP_FREEBIND, 1);
+	MUST(!bind(udp, &foreign, sizeof foreign));
+	set_option(udp, IPPROTO_IP, IP_FREEBIND, 0);
+	set_option(tcp, SOL_SOCKET, SO_SNDBUF, 30000);
+	set_option(tcp, IPPROTO_TCP, TCP_MAXSEG, 900);
+	setsockopt(udp, SOL_SOCKET, BUF_LOCK, &(int){2}, 4); // since Linux 5.15
+	setsockopt(udp, SOL_SOCKET, SO_MARK, &(int){7}, 4);  // only for root
+	int locks = option(udp, SOL_SOCKET, BUF_LOCK), mark = option(udp, SOL_SOCKET, SO_MARK);
+	saved();
+	MUST(option(udp, SOL_SOCKET, BUF_LOCK) == locks && option(udp, SOL_SOCKET, SO_MARK) == mark && !option(udp, IPPROTO_IP, IP_FREEBIND));
+	MUST(option(tcp, IPPROTO_TCP, TCP_MAXSEG) == 900 && (locks < 0 || option(tcp, SOL_SOCKET, SO_SNDBUF) == 60000));
+	for (int i = 0; i < 2; i++) MUST(!listen(bound[i], 1) && !connect(socket(AF_UNIX, SOCK_STREAM, 0), &names[i], sizeof *names));
+	MUST(send(mute[0], "x", 1, MSG_NOSIGNAL) < 0 && errno == EPIPE && poll(&(struct pollfd){deaf[0], POLLRDHUP}, 1, 0) == 1);
+	expect(mute[1], "last");
+}
+
+// Root passes a socket with SO_MARK to a command, which may lack the right to set that.
+static void marked(char **command) {
+	set_option(socket(AF_INET, SOCK_DGRAM, 0), SOL_SOCKET, SO_MARK, 7);
+	MUST(!execvp(*command, command));
 }
 
 static sigset_t blocked(int sig) {
@@ -233,6 +274,78 @@ static void settings(void) {
 	expect(open("/proc/self/coredump_filter", O_RDONLY), "00000011\n");
 }
 
+// describe writes what fcntl, fstat and the line "settime flags" of fdinfo show.
+static void describe(int fd, char text[200]) {
+	char line[100];
+	struct stat st;
+	int settime = 0;
+	sprintf(line, "/proc/self/fdinfo/%d", fd);
+	FILE *info = fopen(line, "r");
+	while (fgets(line, sizeof line, info)) sscanf(line, "settime flags: %d", &settime);
+	MUST(!fclose(info) && !fstat(fd, &st));
+	sprintf(text, "fd %d: flags %o, owner %d, signal %d, seals %d, mode %o, settime %d", fd, fcntl(fd, F_GETFL), fcntl(fd, F_GETOWN),
+		fcntl(fd, F_GETSIG), fcntl(fd, F_GET_SEALS), st.st_mode, settime);
+}
+
+static void controls(void) {
+	enum { REMOVED = 2, MEMFD, BEAT, DEADLINE, NAMED, DIRECTORY, ALL };
+	int fds[ALL] = {[REMOVED] = open("removed", O_RDWR | O_CREAT, 0600), memfd_create("m", 0), timerfd_create(CLOCK_MONOTONIC, 0),
+		timerfd_create(CLOCK_BOOTTIME, 0), open("out", O_RDONLY | O_NOFOLLOW), open(".", O_DIRECTORY)};
+	char was[ALL][200], now[200];
+	MUST(!pipe(fds) && !unlink("removed") && !fchmod(fds[REMOVED], 07750) && !fcntl(fds[MEMFD], F_SETFL, O_APPEND));
+	MUST(!timerfd_settime(fds[BEAT], 0, &(struct itimerspec){{900}, {900}}, NULL));
+	MUST(!timerfd_settime(fds[DEADLINE], TFD_TIMER_ABSTIME, &(struct itimerspec){{0}, {1 << 30}}, NULL));
+	for (int i = 0; i < DIRECTORY; i++) MUST(!fcntl(fds[i], F_SETOWN, getpid()) && !fcntl(fds[i], F_SETSIG, SIGRTMIN + i));
+	for (int i = 0; i < ALL; i++) describe(fds[i], was[i]);
+	saved();
+	for (int i = 0; i < ALL; i++) {
+		describe(fds[i], now);
+		if (strcmp(now, was[i])) printf("%s was %s\n", now, was[i]);
+	}
+}
+
+// A child in the group of its parent was stopped by SIGTSTP.
+static void suspended(void) {
+	siginfo_t si;
+	if (fork()) {
+		wait(NULL);
+		return;
+	}
+	MUST(!setpgid(0, 0) && signal(SIGTSTP, SIG_DFL) != SIG_ERR);
+	pid_t child = fork();
+	if (!child) _exit(raise(SIGTSTP));
+	MUST(!waitid(P_PID, child, &si, WSTOPPED | WNOWAIT));
+	saved();
+	MUST(!waitid(P_PID, child, &si, WSTOPPED) && !kill(child, SIGKILL) && si.si_status == SIGTSTP);
+	_exit(0);
+}
+
+static const struct sockaddr_un sssd_address = {AF_UNIX, "/var/lib/sss/pipes/nss"};
+
+// sssd plays that service for one client, and answers when the file "answer" exists.
+static void sssd(void) {
+	int listener = socket(AF_UNIX, SOCK_STREAM, 0);
+	umask(0);
+	MUST(!bind(listener, &sssd_address, sizeof sssd_address) && !listen(listener, 1) && !close(creat("listens", 0644)));
+	int client = accept(listener, NULL, NULL);
+	await("answer");
+	MUST(write(client, "name", 4) == 4);
+	expect(client, "");
+}
+
+// lookup plays the library of SSSD. That renews a cache without a name, and a connection that has hung up.
+static void lookup(void) {
+	struct stat st;
+	struct pollfd service = {socket(AF_UNIX, SOCK_STREAM, 0), POLLIN};
+	int cache = open("/var/lib/sss/mc/passwd", O_RDONLY);
+	char *entries = mmap(NULL, 3, PROT_READ, MAP_SHARED, cache, 0);
+	MUST(!connect(service.fd, &sssd_address, sizeof sssd_address) && !close(creat("ready", 0644)) && poll(&service, 1, 300000) == 1);
+	expect(service.fd, "name");
+	MUST(!close(creat("answered", 0644)));
+	await("go");
+	MUST(!strcmp(entries, "old") && !fstat(cache, &st) && st.st_nlink == 0 && poll(&service, 1, 0) == 1 && service.revents & POLLHUP);
+}
+
 static void semaphore(void) {
 	int id = semget(IPC_PRIVATE, 1, 0600);
 	MUST(!semop(id, &(struct sembuf){0, 1, 0}, 1)), saved(), MUST(!semctl(id, 0, IPC_RMID));
@@ -320,9 +433,11 @@ static void forbid(char **command) {
 
 int main(int argc, char **argv) {
 	if (!strcmp(argv[1], "forbid")) forbid(argv + 2);
+	if (!strcmp(argv[1], "marked")) marked(argv + 2);
 #define KIND(name) if (!strcmp(argv[1], #name)) return name(), puts("whole") < 0;
 	KIND(sockets) KIND(fifo) KIND(timers) KIND(children) KIND(ring) KIND(names) KIND(rewrite) KIND(clocks) KIND(settings)
 	KIND(stops) KIND(continued) KIND(siblings) KIND(attribute) KIND(semaphore) KIND(table) KIND(corked) KIND(packets) KIND(locked)
-	KIND(zombie) KIND(event) KIND(network) KIND(deadline) KIND(queue)
+	KIND(zombie) KIND(event) KIND(network) KIND(deadline) KIND(queue) KIND(options) KIND(controls) KIND(suspended)
+	KIND(sssd) KIND(lookup)
 	return 2;
 }

@@ -67,10 +67,11 @@ func (f *Folder) AddFlag(c *cobra.Command) {
 // saving says how a job is saved.
 type saving struct {
 	stop    bool
-	keep    int    // 0: as many as before
-	with    Folder // empty: as before
-	hold    bool   // the job stands still while its temporary files are copied
-	claimed bool   // the caller has the claim of the directory
+	keep    int                 // 0: as many as before
+	with    Folder              // empty: as before
+	hold    bool                // the job stands still while its temporary files are copied
+	claimed bool                // the caller has the claim of the directory
+	workdir *checkpoint.Workdir // set by addVersion; may be nil
 	// sound returns an error if the frozen job may be ending. The version before then stays too. It may be nil.
 	sound func() error
 }
@@ -174,6 +175,9 @@ func (a App) addVersion(ctx context.Context, pid id.HomePID, dir *checkpoint.Dir
 	record, _ := dir.Record() // the claim has read it
 	s.with = cmp.Or(s.with, Folder(record.Folder))
 	s.hold = s.hold || s.with != ""
+	if record.Period > 0 && record.Inputs == "" && s.with == "" { // the jobs of a queue share their directory
+		s.workdir = checkpoint.OwnWorkdir(record.Directory, int(pid))
+	}
 	finder := checkpoint.NewFinder(int(pid), knownScratch(pid, record))
 	abs, _ := filepath.Abs(path) // without a working directory, the history lacks the path
 	conn, err := a.Client().Checkpoint(ctx, api.CheckpointRequest{PID: pid, Stop: s.stop, Copies: true, Hold: s.hold, Saved: api.Saved{Dir: abs}})
@@ -204,10 +208,15 @@ func (a App) addVersion(ctx context.Context, pid id.HomePID, dir *checkpoint.Dir
 		}
 	}
 	if w.Earlier == nil && !restart.MayShiftClocks(localAgent{ctx, a.Client()}) {
-		a.notice("After a reboot, this job needs namespaces, which this mosixctl cannot get; see mosixctl restart --help.")
+		a.warn("After a reboot, this job needs namespaces, which this mosixctl cannot get; see mosixctl restart --help.")
 	}
-	if len(m.Omitted) > 0 && (s.stop || w.Earlier == nil || !slices.Equal(w.Earlier.Omitted, m.Omitted)) {
-		a.Complain(fmt.Errorf("the temporary %s is not saved, so the job may miss it after a reboot: %s", m.Omitted[0], checkpoint.WhyOmitted))
+	if !s.claimed { // most periodic checkpoints are never restarted
+		a.warn(restart.Unavoidable(&m.Job)...)
+	}
+	for _, omitted := range m.Omitted {
+		if s.stop || w.Earlier == nil || !slices.Contains(w.Earlier.Omitted, omitted) {
+			a.Complain(fmt.Errorf("the temporary %s is not saved, so the job may miss it after a reboot: %s", omitted, checkpoint.WhyOmitted))
+		}
 	}
 	if s.stop {
 		if err := end(stream); err != nil {
@@ -215,7 +224,7 @@ func (a App) addVersion(ctx context.Context, pid id.HomePID, dir *checkpoint.Dir
 		}
 		_ = dir.Change(func(r *checkpoint.Record) { r.Stopped = w.Version }) // without this mark, a restart treats the job as crashed
 		if i := slices.IndexFunc(m.Files, m.IsContested); i >= 0 {
-			a.notice("Another process writes %s too, so the restart may need --force.", m.Files[i].Path)
+			a.warn(fmt.Sprintf("Another process writes %s too, so the restart may need --force.", m.Files[i].Path))
 		}
 	} else if file := m.Uncopied(); file != "" && (w.Earlier == nil || w.Earlier.Uncopied() != file) {
 		a.Complain(fmt.Errorf("%s is too large or unreadable, and is not saved: a restart refuses the job once it has rewritten that file", file))
@@ -232,6 +241,9 @@ func (s saving) complete(j *checkpoint.Job, agent *checkpoint.Stream, w *checkpo
 	}
 	if err == nil && (j.Held || !s.hold && !s.stop) { // an agent of an earlier release holds no job
 		err = finder.AddTo(j, w.Take)
+		if err == nil && s.workdir != nil {
+			err = j.AddWorkdir(s.workdir)
+		}
 	}
 	if err == nil && j.Held && !s.stop {
 		err = agent.Done(true)
@@ -239,6 +251,9 @@ func (s saving) complete(j *checkpoint.Job, agent *checkpoint.Stream, w *checkpo
 	}
 	if err == nil {
 		err = j.Seal(false)
+	}
+	if err == nil {
+		err = j.AddSpares(w.Take)
 	}
 	if err == nil && s.sound != nil {
 		w.Spare, err = 1, s.sound()

@@ -59,6 +59,7 @@ Exit status: 0 moved, 1 failed, 3 refused.`,
 				return a.rehomeQueue(ctx, q, handover.Order{To: args[1], Now: now})
 			}
 			r, err := a.rehome(ctx, pid, args[1])
+			a.warn(r.Warnings...)
 			return console.Show(a.App, r, withStatus(err), func(r Restarted) error {
 				r.tell("On "+args[1]+", the job", func(format string, args ...any) { say(a.Out, format, args...) })
 				return nil

@@ -25,6 +25,7 @@ type Restarted struct {
 	Output    string        `json:"output,omitempty"` // the file that has what it writes to its terminal
 	Cuts      []restart.Cut `json:"cuts"`
 	Directory string        `json:"directory,omitempty"` // after rehome: has the checkpoint, and then the exit status
+	Warnings  []string      `json:"warnings,omitempty"`  // what is not as it was at the checkpoint
 }
 
 func (a App) restartCommand() *cobra.Command {
@@ -42,7 +43,8 @@ ones. If it would gain other rights, such as a larger bounding set, it is refuse
 
 Files are opened again by path and position. What the job has written to them since the checkpoint is
 taken back, and kept in DIR. If another program may have changed an open file, the job is refused.
-Other files stay as they are, except in the directory of checkpoint --with. Temporary files that are
+Other files stay as they are, with a warning, except in the directory of checkpoint --with. Closed logs
+of run --checkpoint are cut back too, if the job is alone in its directory. Temporary files that are
 gone are made again. If a library has changed, the job uses the saved one. A job that has finished, or
 that still runs on another node that shares DIR, is refused.
 
@@ -69,7 +71,7 @@ Exit status: the job's own, or 128 plus the signal that killed it; 125 if it was
 				return err
 			}
 			defer dir.Close()
-			o.Starting = func(job *restart.Job) { tellLater(job, a.notice) }
+			o.Tell = func(job *restart.Job) { a.warn(job.Warnings...) }
 			r, err := a.restartDetached(c.Context(), dir, version, o)
 			return console.Show(a.App, r, withStatus(err), func(r Restarted) error {
 				r.tell(fmt.Sprint("Checkpoint ", r.Version), func(format string, args ...any) { say(a.Out, format, args...) })
@@ -81,7 +83,7 @@ Exit status: the job's own, or 128 plus the signal that killed it; 125 if it was
 	c.Flags().IntVar(&version, "version", 0, "continue checkpoint `K` (default: the latest)")
 	c.Flags().StringArrayVar(&maps, "map", nil, "`OLD=NEW`: look for the file or directory OLD at NEW")
 	c.Flags().BoolVar(&o.Force, "force", false, "accept files that have changed or that other programs write, a job that has finished, and as root a checkpoint that a user has saved")
-	c.Flags().BoolVar(&o.Strict, "strict", false, "refuse the job, and do not just warn, if it may have written files that are not put back")
+	c.Flags().BoolVar(&o.Strict, "strict", false, "refuse the job, and do not just warn, if it may have written files that are not put back, or may miss temporary ones")
 	c.Flags().BoolVar(&o.MyRights, "my-rights", false, "accept that the job gets rights of yours that it did not have")
 	return c
 }
@@ -107,31 +109,6 @@ func tellCut(c restart.Cut) string {
 		return fmt.Sprintf("Put the saved %s back; its later content from byte %d on is kept in %s.", c.Path, c.Offset, c.Tail)
 	}
 	return fmt.Sprintf("Cut %s from %s; they are kept in %s.", console.Count(int(c.Bytes), "byte"), c.Path, c.Tail)
-}
-
-func tellLater(job *restart.Job, line func(format string, args ...any)) {
-	if len(job.Later) > 0 {
-		line("Written after the checkpoint, and not put back: %s. The job may repeat such writes, so check its result; see --with in mosixctl checkpoint --help.", restart.Few(job.Later))
-	}
-}
-
-// tellDifferences warns of what the job could not get as it was.
-func tellDifferences(job *restart.Job, line func(format string, args ...any)) {
-	if job.Withheld {
-		line("This checkpoint does not list the job's rights, so its processes of root have no capabilities; mosixctl restart --my-rights gives them yours.")
-	}
-	for _, group := range job.Joined {
-		line("The job now has your group %d, which it did not have.", group)
-	}
-	for _, path := range job.Grown {
-		line("%s has grown while the job did not run; the job writes behind these bytes.", path)
-	}
-	if job.OwnUsers {
-		line("The job sees other users as nobody, because it has got a user namespace; see mosixctl restart --help.")
-	}
-	if job.Leaped {
-		line("The job's clocks have leaped to this machine's uptime, because it cannot get namespaces; see mosixctl restart --help.")
-	}
 }
 
 func (r Restarted) tell(subject string, line func(format string, args ...any)) {
@@ -177,18 +154,18 @@ func (a App) restartDetached(ctx context.Context, dir *checkpoint.Dir, version i
 // resume restarts a job with the streams of this process.
 func (a App) resume(ctx context.Context, dir *checkpoint.Dir, version int, o restart.Options) (*running, error) {
 	t := &terminal{}
-	o.Starting = func(job *restart.Job) { // afterwards, this process may be in the background
-		tellLater(job, a.notice)
+	o.Starting = t.begin // afterwards, this process may be in the background
+	o.Tell = func(job *restart.Job) {
 		Restarted{PID: job.PID, InnerPID: job.InnerPID, Cuts: job.Cuts}.tell(fmt.Sprint("Checkpoint ", job.Version), a.notice)
 		a.logCuts(job)
-		t.begin(job)
+		a.warn(job.Warnings...)
 	}
 	_, job, err := a.restart(ctx, dir, version, o)
 	if err != nil {
 		t.end()
 		return nil, err
 	}
-	return &running{pid: job.PID, ownGroup: job.Detached || job.Group != 0, canary: t.canary,
+	return &running{pid: job.PID, ownGroup: job.Detached || job.Group != 0, canary: t.canary, restarted: job,
 		signal: func(sig syscall.Signal) {
 			if mayEnd(sig) && t.send(sig) {
 				return
@@ -203,21 +180,19 @@ func (a App) resume(ctx context.Context, dir *checkpoint.Dir, version int, o res
 		}}, nil
 }
 
-// logCuts reports the cuts and warnings to a standard error for which notice is silent, unless the job writes that file too.
+// logCuts reports the cuts to a standard error for which notice is silent. An exact restart adds nothing to
+// an output of the job.
 func (a App) logCuts(job *restart.Job) {
 	log, err := os.Stderr.Stat()
-	if err != nil || !log.Mode().IsRegular() || slices.ContainsFunc(job.Outputs, func(path string) bool {
+	if err != nil || !log.Mode().IsRegular() || len(job.Warnings) == 0 && slices.ContainsFunc(job.Outputs, func(path string) bool {
 		output, _ := os.Stat(path) // nil is not the same file
 		return os.SameFile(log, output)
 	}) {
 		return
 	}
-	line := func(format string, args ...any) { say(a.Err, "mosixctl: "+format, args...) }
 	for _, c := range job.Cuts {
-		line("%s", tellCut(c))
+		a.warn(tellCut(c))
 	}
-	tellLater(job, line)
-	tellDifferences(job, line)
 }
 
 // restart starts a version of dir; 0 is the latest.
@@ -242,7 +217,7 @@ func (a App) restart(ctx context.Context, dir *checkpoint.Dir, version int, o re
 	if job, err = restart.Start(dir, r, o); err != nil {
 		return out, nil, err
 	}
-	tellDifferences(job, a.notice)
+	out.Warnings = job.Warnings
 	out.Version, out.PID, out.InnerPID, out.Cuts = r.Version, job.PID, job.InnerPID, append([]restart.Cut{}, job.Cuts...)
 	return out, job, nil
 }
