@@ -37,6 +37,7 @@ type Record struct {
 	Scratch       []Text `json:"scratch,omitempty"` // of the version that was restarted
 	Heir          Text   `json:"heir,omitempty"`    // the directory that gets the status of the rehomed job
 	Rehomed       bool   `json:"rehomed,omitempty"` // its checkpoint is removed when the job has succeeded
+	Foreign       []Text `json:"foreign,omitempty"` // names in the Workdir that others have changed before the last restart
 	Retry         *Retry `json:"retry,omitempty"`
 }
 

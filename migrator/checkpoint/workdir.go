@@ -71,6 +71,7 @@ func (w *Workdir) HasNeighbours(pid int) bool {
 
 // List returns the entries of w, each after its directory.
 func (w *Workdir) List() (all []Named, err error) {
+
 	err = Walk(string(w.Path), func(e Entry, _ fs.FileInfo) error {
 		path := filepath.Join(string(w.Path), string(e.Name))
 		file, err := os.OpenFile(path, OPath|syscall.O_NOFOLLOW, 0)

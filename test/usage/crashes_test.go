@@ -28,6 +28,7 @@ func TestClosedFilesAfterCrash(t *testing.T) {
 	for name, x := range map[string]struct{ script, want string }{
 		"rows":          {rows, `rows.txt are taken for the job's.*\n1 2$`},
 		"skipped-step":  {"echo 1 >>rows.txt; saved; [ -e did ] || echo 2 >>rows.txt; : >did; crash; xargs <rows.txt", `not put back.*\n1 2$`},
+		"mark-in-tmp":   {"d=$(mktemp -d); echo 1 >>rows.txt; saved; [ -e $d/did ] || echo 2 >>rows.txt; echo >$d/did; crash; xargs <rows.txt", `\n1 2$`},
 		"renamed":       {"{ echo a; saved; echo b; } >tmp; mv tmp 1; crash; xargs <1", `(?s)/tmp was renamed.*\na b$`},
 		"reused":        {"{ echo a; saved; } >tmp; cat tmp; { echo b; crash; } >tmp; cat tmp", `^a\nb$`},
 		"removed-input": {"seq 2 >in; { read a; saved; cat; } <in; rm in; crash", `/in was renamed or removed.*\n2$`},

@@ -2,6 +2,7 @@ package restart
 
 import (
 	"maps"
+	"os"
 	"slices"
 	"syscall"
 
@@ -47,7 +48,7 @@ func (f *files) planSpare(x *checkpoint.File, fd int, st *syscall.Stat_t) bool {
 	if !ok || f.Force || c.Mtime != x.Mtime || !x.Writes() || x.Flags&syscall.O_APPEND != 0 {
 		return false
 	}
-	if st.Nlink > 1 || st.Mtim.Nano() < x.Mtime || f.stranger(x.Path, fd, st, true) != "" {
+	if st.Nlink > 1 || st.Mtim.Nano() < x.Mtime || f.stranger(x.Path, fd, st, true) != "" || !f.mayHaveMade(x, fd, st) {
 		return false
 	}
 	both, err := f.again(fd, syscall.O_RDWR)
@@ -56,4 +57,18 @@ func (f *files) planSpare(x *checkpoint.File, fd int, st *syscall.Stat_t) bool {
 	}
 	f.plan(rewind{path: f.path(x.Path), fd: both, size: c.Size, copy: &c}, "")
 	return true
+}
+
+// mayHaveMade reports whether the file fd, which now has the name of x, can be the job's own. A rename by the user
+// keeps the mtime, but not the ctime.
+func (f *files) mayHaveMade(x *checkpoint.File, fd int, st *syscall.Stat_t) bool {
+	path := f.path(x.Path)
+	name, err := os.Lstat(path)
+	if err != nil || !name.Mode().IsRegular() {
+		return false
+	}
+	if f.ended.IsZero() || st.Ctim.Nano() > f.ended.UnixNano() {
+		return false
+	}
+	return os.Geteuid() != 0 || isSame(fd, x.Inode, x.Born) || onlyRootNames(path)
 }

@@ -19,7 +19,7 @@ import (
 // as it was at the checkpoint. Otherwise the job might skip a step whose rows were cut.
 func (f *files) planWorkdir() error {
 	w := f.r.Workdir
-	if w == nil || f.stopped() || f.running != 0 || len(f.lesser) > 0 || len(f.Maps) > 0 || f.r.Node != f.Node || w.HasNeighbours(os.Getpid()) {
+	if w == nil || f.stopped() || f.running != 0 || len(f.lesser) > 0 || len(f.Maps) > 0 || f.r.Node != f.Node {
 		return nil
 	}
 	all, err := w.List()
@@ -27,6 +27,10 @@ func (f *files) planWorkdir() error {
 		return nil // judgeClosed warns of the changes
 	}
 	saved := time.UnixMilli(f.r.SavedUnixMS + 1).UnixNano()
+	f.noteForeign(all, saved)
+	if w.HasNeighbours(os.Getpid()) {
+		return nil
+	}
 	var changed []checkpoint.Named
 	exact, old := true, 0
 	for _, n := range all {
@@ -43,18 +47,33 @@ func (f *files) planWorkdir() error {
 			exact = false
 		}
 	}
+	if old < w.Names { // a new file may be all that is left of an earlier one
+		f.later = slices.Concat(f.later, f.leftovers, f.removals) // gzip keeps the mtime, so closedOutputs misses its output
+		f.leftovers, f.removals = nil, nil
+		f.rewinds = slices.DeleteFunc(f.rewinds, func(r rewind) bool { return r.removed })
+		return nil
+	}
 	if len(f.removals) > 0 {
 		f.warn("Moved away what the crashed run has made after its checkpoint: " + Few(f.removals) + ".")
 	}
-	if old < w.Names { // a new file may be all that is left of an earlier one
-		f.later = append(f.later, f.leftovers...) // gzip keeps the mtime, so closedOutputs misses its output
-		f.leftovers = nil
-		return nil
-	}
-	if !exact {
+	scratchChanged := slices.ContainsFunc(f.later, func(path string) bool { return !f.isOpen(checkpoint.Text(path)) })
+	if !exact || scratchChanged {
 		return nil
 	}
 	return f.planLogs(changed)
+}
+
+// noteForeign records the names that others have changed since the time saved. After a further crash, their times
+// would lie within the life of the job.
+func (f *files) noteForeign(all []checkpoint.Named, saved int64) {
+	if f.record.StartedUnixMS < f.r.SavedUnixMS {
+		f.record.Foreign = nil
+	}
+	for _, n := range all {
+		if n.Ctime > saved && !f.mayHaveChanged(n) && !slices.Contains(f.record.Foreign, n.Path) {
+			f.record.Foreign = append(f.record.Foreign, n.Path)
+		}
+	}
 }
 
 // isOpen reports whether the job or this command has a file open, so that other rules apply to it.
@@ -70,12 +89,15 @@ func (f *files) mayHaveChanged(n checkpoint.Named) bool {
 	if end.IsZero() {
 		end = time.UnixMilli(max(f.r.SavedUnixMS, f.record.StartedUnixMS)).Add(2 * f.record.Period)
 	}
-	return int(n.UID) == os.Geteuid() && n.Ctime <= end.UnixNano()
+	return int(n.UID) == os.Geteuid() && n.Ctime <= end.UnixNano() && !slices.Contains(f.record.Foreign, n.Path)
 }
 
 // planLeftover decides about a name that is younger than the checkpoint, and reports whether the restart removes it.
 func (f *files) planLeftover(n checkpoint.Named) bool {
 	path, retry := string(n.Path), f.record.Retry
+	if os.Geteuid() == 0 && !onlyRootNames(path) { // a user could make it name another file
+		return false
+	}
 	if retry == nil || retry.Version != f.r.Version {
 		isMark := n.IsRegular() && n.Size == 0 && !slices.Contains(f.leftovers, filepath.Dir(path)) // as after "touch stop"
 		if f.mayHaveChanged(n) && !isMark {
