@@ -18,8 +18,8 @@ func TestQueueCanBeLeft(t *testing.T) {
 	t.Parallel()
 	for name, c := range map[string]struct{ script, want string }{
 		"hangup-with-a-file": {
-			`env --default-signal=HUP $P "${sweep[@]}" >out 2>err & signal HUP; cat out; ls | grep mosix-queue`,
-			`r2\nr3\n`},
+			`env --default-signal=HUP $P "${sweep[@]}" >out 2>err & signal HUP; wc -c <out; $J follow 2>/dev/null; ls | grep mosix-queue`,
+			`0\nr2\nr3\n`},
 		"signal-with-a-pipe": {
 			`$P --tag "${sweep[@]}" | cat & signal TERM; $J follow; echo $?`,
 			`.*interrupted\n.*2 finished jobs is kept; mosixctl jobs follow q1.*\n2\tr2\n3\tr3\n.*interrupted.*\n130\n`},

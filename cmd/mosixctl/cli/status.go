@@ -23,7 +23,7 @@ func (a *app) statusCommand() *cobra.Command {
 LOAD is the number of processes that run or wait for a processor, per unit of capacity. AGE is the
 age of this information; for a node that left or died, the time since then. BUSY is the figure of
 mosixctl top and the live page: 100% if each processor has one thread to run, whatever its speed.
-A narrow terminal omits it.
+Only a terminal shows it, if it is wide enough.
 
 STATE also shows why a node takes no guests: "blocked" (mosixctl block), "owner" (its owner is at
 the machine), "off-hours" (the key guest_hours), "paused" (mosixctl block --for), "battery" (it runs
@@ -60,7 +60,7 @@ func (a *app) printStatus(st api.Status) error {
 		}
 		t.Add(row...)
 	}
-	if a.Width > 0 && len(t.Lines()[0]) > a.Width {
+	if a.Width == 0 || len(t.Lines()[0]) > a.Width { // scripts may count columns from the right
 		t.Drop("BUSY")
 	}
 	if err := t.Print(a.Out, a.Width); err != nil {

@@ -70,14 +70,14 @@ func printBalancerVerdict(b *strings.Builder, w api.WhyNot) {
 	why := console.Printable(strings.TrimSpace(w.Why))
 	switch {
 	case p.State == api.ProcessMoving:
-		fmt.Fprintf(b, "balancer   %s\n", console.Printable(p.Whereabouts()))
+		fmt.Fprintf(b, "policy     %s\n", console.Printable(p.Whereabouts()))
 	case !w.Candidate && len(refusals) > 0: // the policy never sees this process
 		verdict(b, "balancer   ", "", false, refusals[:min(len(refusals), most)])
 		if len(refusals) > most {
 			fmt.Fprintf(b, "           and %s more: mosixctl explain %d\n", console.Count(len(refusals)-most, "reason"), p.PID)
 		}
 	case p.State == api.ProcessAway:
-		fmt.Fprintf(b, "balancer   %s\n", console.Printable(p.Whereabouts()))
+		fmt.Fprintf(b, "policy     %s\n", console.Printable(p.Whereabouts()))
 	case w.Would:
 		fmt.Fprintf(b, "policy     %s would move it to %s: %s\n", w.Policy, w.To, why)
 	default:

@@ -10,8 +10,8 @@ import (
 // An older agent says "stays" of a process that is moving or away.
 func TestOneVerdict(t *testing.T) {
 	for state, want := range map[string]string{
-		api.ProcessMoving: "balancer   it is moving to c now\n",
-		api.ProcessAway:   "balancer   it has moved to b, whose balancer decides about further moves\n",
+		api.ProcessMoving: "policy     it is moving to c now\n",
+		api.ProcessAway:   "policy     it has moved to b, whose balancer decides about further moves\n",
 		api.ProcessHome:   "policy     default would not move it now: 7@a stays\n",
 	} {
 		w := api.WhyNot{Policy: "default", Why: "7@a stays"}

@@ -48,10 +48,13 @@ Exit status: 0 moved, 1 failed, 3 refused.`,
 		RunE: func(c *cobra.Command, args []string) error {
 			ctx, cancel := console.Interruptible(c.Context())
 			defer cancel()
-			if q, err := record.Find(args[0]); err == nil {
-				return a.rehomeQueue(ctx, q, handover.Order{To: args[1], Now: now})
-			}
 			pid, err := a.one(ctx, args[0])
+			if q, missing := record.Find(args[0]); missing == nil {
+				state, _ := q.State()           // rehomeQueue reports a damaged record
+				if state.Runs() || err != nil { // an ended queue does not hide a program of its name
+					return a.rehomeQueue(ctx, q, handover.Order{To: args[1], Now: now})
+				}
+			}
 			if err != nil {
 				return err
 			}

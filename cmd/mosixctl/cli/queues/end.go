@@ -27,13 +27,10 @@ func (r *Runner) End(failed int, err error) error {
 	state, status, message := r.outcome(failed, err)
 	s.End(state, status)
 	var kept rescued
-	if s.Temporary && (state == api.QueueInterrupted || state == api.QueueCancelled) {
+	unwanted := status == exitBrokenPipe && state == api.QueueInterrupted // a reader such as head wants no more
+	if s.Temporary && !unwanted && (state == api.QueueInterrupted || state == api.QueueCancelled) {
 		kept = r.rescue(&s)
 		message = errors.Join(message, kept.note)
-	}
-	if status == exitBrokenPipe && state == api.QueueInterrupted { // a reader such as head wants no more
-		message = nil
-		kept = rescued{}
 	}
 	s.Disposable = !s.Detached && !kept.inRecord && !kept.inTemp
 	r.change(func(now *record.State) { *now = s })
@@ -65,7 +62,7 @@ func (r *Runner) outcome(failed int, err error) (state string, status int, messa
 	case isHalted:
 		return api.QueueFinished, halted.Status, halted
 	case errors.Is(err, errMoved):
-		return api.QueueMoved, exitInterrupted, fmt.Errorf("the queue has moved to %s; mosixctl jobs follow %s prints its output there", s.MovedTo, s.MovedAs)
+		return api.QueueMoved, console.ExitNotStarted, fmt.Errorf("the queue has moved to %s, so do not resume it here; mosixctl jobs follow %s prints its output there", s.MovedTo, s.MovedAs)
 	case errors.Is(err, syscall.EPIPE):
 		return state, exitBrokenPipe, nil
 	case !errors.Is(err, context.Canceled):
@@ -117,28 +114,24 @@ func (r *Runner) rescue(s *record.State) rescued {
 	if err != nil {
 		return rescued{inTemp: true, note: fmt.Errorf("the output of finished jobs stays in %s: %w", queue.OutputDir(string(s.Log)), err)}
 	}
-	if !r.options.ToFile[0] {
-		s.Output = checkpoint.Text(r.held.Path(record.Stdout))
+	if bytes == 0 {
+		return rescued{}
 	}
+	s.Output = checkpoint.Text(r.held.Path(record.Stdout))
 	jobs := console.Count(len(waiting.Jobs), "finished job")
-	switch {
-	case bytes == 0:
-		return rescued{note: errors.New("the output has all finished jobs, and lacks the unfinished ones between them")}
-	case r.unlisted:
+	if r.unlisted {
 		return rescued{inRecord: true, note: fmt.Errorf("the output of %s is kept in %s", jobs, r.held.Dir)}
 	}
 	return rescued{inRecord: true, note: fmt.Errorf("the output of %s is kept; mosixctl jobs follow %s prints it", jobs, s.Name)}
 }
 
-// printWaiting prints to those streams of the queue that are files. The record takes the place of a terminal
-// or pipe, whose reader may have gone. printWaiting returns how many bytes the record has got.
+// printWaiting prints into the record, and returns how many bytes that has got. The queue's own output must have no
+// gaps, because scripts pair its lines with the inputs.
 func (r *Runner) printWaiting(waiting queue.Waiting) (bytes int64, err error) {
-	writers := [2]io.Writer{r.Out, r.Err}
+	var writers [2]io.Writer
 	var files []*os.File
 	for stream, name := range []string{record.Stdout, record.Stderr} {
-		if r.options.ToFile[stream] {
-			continue
-		}
+
 		f, err := r.held.Append(name)
 		if err != nil {
 			return 0, err

@@ -7,6 +7,7 @@ import (
 	"io"
 	"net"
 
+	"mosix/cmd/mosixctl/cli/console"
 	"mosix/cmd/mosixctl/queue"
 	"mosix/cmd/mosixctl/queue/handover"
 	"mosix/cmd/mosixctl/queue/record"
@@ -181,7 +182,7 @@ func (r *Runner) move(ctx context.Context) (left bool) {
 func (r *Runner) commit(to id.Node, name string) error {
 	before := r.snapshot()
 	r.change(func(s *record.State) {
-		s.End(api.QueueMoved, exitInterrupted)
+		s.End(api.QueueMoved, console.ExitNotStarted)
 		s.MovedTo, s.MovedAs = to, name
 	})
 	err := r.store()
