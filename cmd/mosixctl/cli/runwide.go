@@ -84,6 +84,9 @@ func (a *app) addWide(c *cobra.Command, w *wish, q *queueOptions, s *savingOptio
 // widen prepares this process for the command args. A command that is saved gets no jobserver.
 func (a *app) widen(ctx context.Context, args []string, saved bool) error {
 	if outer, ok := wide.Current(); ok {
+		if saved && outer.Dir != "" {
+			return errors.New("a checkpoint cannot include the jobserver; start this job outside the other run --wide")
+		}
 		return outer.Enter()
 	}
 	o, err := a.wideOptions(ctx)

@@ -54,6 +54,7 @@ func TestWide(t *testing.T) {
 		"no cache":   {`HOME=/dev/null wide nproc`, `3`},
 		"afterwards": {`$(wide sh -c 'command -v make') WANT=1; most`, `1`},
 		"old ninja":  {`echo -e '#!/bin/sh\necho 1.11 "$@"' >ninja; chmod +x ninja; PATH=$PWD:$PATH wide ninja all`, `1.11 -j3 all`},
+		"late shim":  {`wide bash -c 'printf "#!/bin/sh\nexec %s WANT=3\n" $(command -v make) >make; chmod +x make; PATH=$PWD:$PATH make'; most`, `3`},
 		"launcher":   {`echo -e '#!/bin/bash\nPATH=${PATH/$PWD:} exec make "$@"' >make; chmod +x make; PATH=$PWD:$PATH wide make WANT=3; most`, `3`},
 	} {
 		t.Run(name, func(t *testing.T) {

@@ -25,7 +25,8 @@ type store struct {
 // openStore returns the store, and the results of an earlier run.
 func openStore(jobs *Jobs, o Options) (s store, earlier map[int]Result, err error) {
 	s = store{dir: OutputDir(o.Log), checkpoints: o.Checkpoints, temporary: o.Temporary}
-	if s.log, err = os.OpenFile(o.Log, os.O_RDWR|os.O_CREATE|os.O_APPEND, 0o666); err != nil {
+	s.log, err = os.OpenFile(o.Log, os.O_RDWR|os.O_CREATE|os.O_APPEND, 0o666)
+	if err != nil {
 		return s, nil, err
 	}
 	if earlier, err = loadLog(s.log, jobs, o.resumes()); err == nil {

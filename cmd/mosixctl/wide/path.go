@@ -1,6 +1,7 @@
 package wide
 
 import (
+	"cmp"
 	"crypto/sha256"
 	"errors"
 	"fmt"
@@ -32,10 +33,19 @@ func pathWithout(hidden ...string) []string {
 func setPath(dirs []string) error { return os.Setenv("PATH", strings.Join(dirs, ":")) }
 
 // findTool returns the first program of that name on PATH that is not a wrapper, or "".
-func findTool(name string) string {
-	for _, dir := range pathWithout(tools...) {
+func findTool(name string) string { return findIn(pathWithout(), name) }
+
+// findWrapped returns the tool of the wrapper arg0. A program before the wrapper on PATH may be a script that has called it.
+func findWrapped(arg0 string) string {
+	dirs, name := pathWithout(), filepath.Base(arg0)
+	own := slices.Index(dirs, filepath.Dir(arg0))
+	return cmp.Or(findIn(dirs[own+1:], name), findIn(dirs, name))
+}
+
+func findIn(dirs []string, name string) string {
+	for _, dir := range dirs {
 		path, err := exec.LookPath(filepath.Clean(dir) + "/" + name)
-		if err == nil && !sameFile(path, "/proc/self/exe") {
+		if err == nil && !isWrapperDir(dir) && !sameFile(path, "/proc/self/exe") {
 			return path
 		}
 	}

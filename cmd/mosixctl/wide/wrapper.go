@@ -24,7 +24,7 @@ func IsWrapper(arg0 string) bool { return slices.Contains(tools, filepath.Base(a
 // ExecTool replaces this wrapper by its tool, and returns only if that fails.
 func ExecTool(arg0 string, args []string) (err error) {
 	tool := filepath.Base(arg0)
-	path := findTool(tool)
+	path := findWrapped(arg0)
 	if path == "" {
 		return fmt.Errorf("PATH has only the wrapper of %s: %w", tool, fs.ErrNotExist)
 	}

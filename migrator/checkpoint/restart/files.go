@@ -151,7 +151,8 @@ func (f *files) open() error {
 	}
 	f.opened = make([]int, len(f.r.Files))
 	for i := range f.r.Files {
-		if x := &f.r.Files[i]; makers[x.Kind] == nil && f.cacheOf(x) == checkpoint.None {
+		x := &f.r.Files[i]
+		if makers[x.Kind] == nil && f.cacheOf(x) == checkpoint.None {
 			f.opened[i] = f.lockedAlready(i, f.openNamed(x))
 		}
 	}

@@ -49,7 +49,8 @@ Exit status: 0 moved, 1 failed, 3 refused.`,
 			ctx, cancel := console.Interruptible(c.Context())
 			defer cancel()
 			pid, err := a.one(ctx, args[0])
-			if q, missing := record.Find(args[0]); missing == nil {
+			q, missing := record.Find(args[0])
+			if missing == nil {
 				state, _ := q.State()           // rehomeQueue reports a damaged record
 				if state.Runs() || err != nil { // an ended queue does not hide a program of its name
 					return a.rehomeQueue(ctx, q, handover.Order{To: args[1], Now: now})
