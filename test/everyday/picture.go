@@ -13,7 +13,7 @@ import (
 // draw saves a chart with a bar for each job and setup. The best job is at the top.
 func draw(path string, rows []row) error {
 	rows = slices.SortedFunc(slices.Values(rows), func(a, b row) int {
-		return cmp.Compare(a.cells[0].median(pair.corrected), b.cells[0].median(pair.corrected))
+		return cmp.Compare(a.cells[0].median(pair.speedup), b.cells[0].median(pair.speedup))
 	})
 	p, setups := plot.New(), rows[0].cells
 	width := 14 / vg.Length(len(setups))
@@ -25,7 +25,7 @@ func draw(path string, rows []row) error {
 	for column, first := range setups {
 		values := make(plotter.Values, len(rows))
 		for i, r := range rows {
-			names[i], values[i] = r.job, r.cells[column].median(pair.corrected)
+			names[i], values[i] = r.job, r.cells[column].median(pair.speedup)
 		}
 		bars, err := plotter.NewBarChart(values, width)
 		if err != nil {
@@ -37,6 +37,6 @@ func draw(path string, rows []row) error {
 		p.Legend.Add(first.setup, bars)
 	}
 	p.NominalY(names...)
-	p.X.Label.Text, p.X.Max = "times as fast as on one node, at equal speed of the processor", max(p.X.Max, float64(layoutOf(setups[0].setup).nodes))
+	p.X.Label.Text, p.X.Max = "times as fast as on one node", max(p.X.Max, float64(layoutOf(setups[0].setup).nodes))
 	return p.Save(480, vg.Length(50+18*len(rows)), path)
 }
