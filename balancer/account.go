@@ -22,9 +22,8 @@ const (
 	// slightLink is a budget.Cost.Link with which a process leaves although the link is short.
 	slightLink = 0.005
 	// Any process may end right after its move. So a move that holds up all work at home for more than slightDelay
-	// waits until the process has run for proofTime, and for proofFactor times that delay.
-	slightDelay, proofTime = 500 * time.Millisecond, 20 * time.Second
-	proofFactor            = 25
+	// waits until the process has run for proofFactor times that delay.
+	slightDelay, proofFactor = 500 * time.Millisecond, 40
 
 	// firstMove is the further CPU time of home for the first move of a program: it examines and sends the code, and fills its
 	// caches. The fewer processors home has, the more that delays a job. A stream of brief processes risks it when it has
@@ -78,7 +77,7 @@ func (v View) tooRisky(x venture) string {
 		return fmt.Sprintf("it is expected to end after %.2f s more of CPU time, which is too soon to pay for the first move of its kind", x.life.Seconds())
 	}
 	delay := v.delayBy(budget.Stake(x.bytes + compared))
-	proof := max(proofTime, proofFactor*delay)
+	proof := proofFactor * delay
 	if delay > slightDelay && x.ready < proof {
 		return fmt.Sprintf("its move would take %.1f s of all processors here, which is too much to risk before it has run for %.0f s", delay.Seconds(), proof.Seconds())
 	}
