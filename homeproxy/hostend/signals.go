@@ -167,7 +167,9 @@ func (m *Machine) dropOrphans() {
 
 // IsBlocked reports whether all receivers block sig. A seal is not the program's doing, and does not count.
 func (m *Machine) IsBlocked(to Target, sig int) bool {
-	return !slices.ContainsFunc(m.threads, func(t *thread) bool { return to.has(t) && m.process.Signals(t.tid).Blocked&^t.sealed&abi.SigBit(sig) == 0 })
+	return !slices.ContainsFunc(m.threads, func(t *thread) bool {
+		return to.has(t) && m.process.Signals(t.tid).Blocked&^t.sealed&abi.SigBit(sig) == 0
+	})
 }
 
 // carrier returns a thread that can be stopped to queue s. If there is none, it cancels the receiver's call.
