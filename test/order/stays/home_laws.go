@@ -137,6 +137,7 @@ func (a *away) checkEvent(event stay.HomeEvent, ok bool) {
 		}
 	case stay.ShadowEnded:
 		a.endKnown = true
+		a.p.endTold = true
 	default:
 		want = a.noteCopyEvent(event) && a.noteMemoryEvent(event)
 	}

@@ -55,7 +55,7 @@ func (h *home) checkMigrate(p *process, e stay.Migrate, x stay.Answer, waited ti
 	}
 	var want error
 	switch {
-	case a == nil && p.ended:
+	case a == nil && p.endTold:
 		want = stay.ErrKilled
 	case a.landsFor(e):
 		require(!e.Patient || waited >= landingTime, LawAnswer, "migrate does not wait for a process that lands")
@@ -99,7 +99,7 @@ func (h *home) reserve(r *routine, p *process, e stay.Reserve) stay.Order {
 		switch {
 		case cancelled:
 			want = stay.ErrCancelled
-		case p.ended && h.aways[p] == nil:
+		case p.endTold && h.aways[p] == nil:
 			want = stay.ErrKilled
 		case h.reserved[p].Order != 0:
 			require(!e.Patient, LawAnswer, "a patient reservation does not wait")

@@ -77,6 +77,7 @@ type process struct {
 	ended    bool
 	killed   bool
 	zombieAt stay.Time // when it has freed its memory, after its end
+	endTold  bool      // the machine knows of the end; it is not told once the process is back at home
 	shadow   *shadow   // nil while it runs at home
 }
 
