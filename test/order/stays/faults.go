@@ -18,6 +18,8 @@ const (
 
 // plan says what disturbs a run.
 type plan struct {
+	ended bool // no further fault may begin
+
 	cast      []*process // those that take part
 	events    []event
 	left      int           // so many may still happen
@@ -30,7 +32,7 @@ type plan struct {
 	healsAt   stay.Time
 }
 
-func (p *plan) end() { *p = plan{faulty: p.faulty, healsAt: p.healsAt} }
+func (p *plan) end() { *p = plan{faulty: p.faulty, healsAt: p.healsAt, ended: true} }
 
 // event is an order or a fault. One of its functions is set.
 type event struct {
@@ -269,6 +271,9 @@ func (a *away) urge(signal int) {
 func (a *away) giveUpAndUnplug() {
 	a.note(stay.GiveUpCopy{Why: "No room."})
 	a.w.kernel.after(a.w.upTo(8*time.Millisecond), func() {
+		if a.w.plan.ended {
+			return
+		}
 		a.host.stall()
 		if a.guest != nil && a.guest.isServed() {
 			a.guest.tenant.goHome(stay.GoHome{Effort: stay.Yield}, true)
