@@ -24,7 +24,8 @@ all: 1 2 3 4
 nested: a b
 a b: ; @$(MAKE) -s -j$$(nproc)
 killed: k1 k2 k3
-k1 k2: ; @while kill -0 $$PPID 2>&-; do sleep 0.1; done
+# A job that starts slowly is an orphan before it reads PPID, so make tells it the number.
+k1 k2: ; @while kill -0 $(shell echo $$PPID) 2>&-; do sleep 0.1; done
 k3: ; @kill -KILL $$PPID
 E
 most() { awk '(n += $1) > m { m = n } END { print m }' marks; }
