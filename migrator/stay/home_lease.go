@@ -147,8 +147,12 @@ func (e Connect) atHome(p *process) error {
 func (p *process) confirm() {
 	p.extendLease(p.m.leases.Long)
 	for _, x := range p.family() {
-		if x.phase.In(Unconfirmed, Undecided) {
+		switch x.phase {
+		case Unconfirmed, Undecided:
 			x.change(Away)
+		case Ending: // this agent can die before it has ended the shadow
+			x.do(Record{State: StateAway, LeaseEnd: x.leaseEnd})
+		default:
 		}
 	}
 }

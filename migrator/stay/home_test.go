@@ -379,3 +379,14 @@ func TestConsentEndsWithAnAttach(t *testing.T) {
 	s.on(a, MayDrop{4})
 	s.saw("DropCopy")
 }
+
+func TestRelativeRunsWhileOneIsEnded(t *testing.T) {
+	s := atHome(t)
+	s.leave(together, a, b)
+	s.facts.Fatal = 15
+	s.on(a, Urged{})
+	s.pass(SilentWhenDead)
+	s.is(a, Ending)
+	s.on(b, attachOn(1), AskLongLease{2, 1}, Connect{Conn: 1})
+	equal(t, s.records[a].State, StateAway)
+}
