@@ -56,11 +56,11 @@ type Young struct {
 	usualTalk  float64
 	usualStart uint64 // see siblings.start
 	life       *life
-	worker     bool // it is one of a group, or of a stream of short processes
-	loaded     bool // at the last look it was loading its modules
-	brief      bool // see Births.IsBrief
-	out        output
-	bulk       float64 // bytes that it has written or read in large pieces, per second of all its CPU time
+	worker     bool   // it is one of a group, or of a stream of short processes
+	loaded     bool   // at the last look it was loading its modules
+	brief      bool   // see Births.IsBrief
+	out        output // since the last look
+	whole      output // over all its CPU time
 }
 
 // Look is what the driver knows about the processes of this home.
@@ -197,8 +197,7 @@ func (y *Young) Talks(did Traffic, v *balancer.View) string {
 	if y.CPU <= 0 {
 		return ""
 	}
-	whole := did.outputPer(y.CPU)
-	y.bulk = whole.bytes + whole.streamed
+	y.whole = did.outputPer(y.CPU)
 	cpu, l, most := y.CPU, y.life, talkMost
 	if y.brief { // it cannot wait for the end of its start, and hosts know its files from the others of its kind
 		did.Guessed, most = false, startFactor*talkMost

@@ -103,9 +103,12 @@ func (t *Talk) protect(c *balancer.Candidate, e Exposure) {
 // A worker that is fed by a pipe or a socket is calm between two tasks, so its whole life counts.
 func (y *Young) Protect(e Exposure, v *balancer.View) string {
 	y.Birth.Protection = e.protection(y.Birth.Sends, y.out, y.worker)
-	if !e.isFed() || y.brief || y.bulk <= y.Birth.Sends.Bytes {
+	y.Birth.Protection.Forced = max(y.Birth.Protection.Forced, e.poolCopies(y.whole))
+	bulk := y.whole.bytes + y.whole.streamed
+	if !e.isFed() || y.brief || bulk <= y.Birth.Sends.Bytes {
 		return ""
 	}
-	y.Birth.Sends.Bytes, y.Birth.Protection.Forced = y.bulk, max(y.Birth.Protection.Forced, e.sharedReads(y.bulk))
+	y.Birth.Sends.Bytes = bulk
+	y.Birth.Protection.Forced = max(y.Birth.Protection.Forced, e.sharedReads(bulk))
 	return bar(&y.Birth.Barred, v, y.Birth.Sends, talkMost)
 }

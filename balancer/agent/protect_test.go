@@ -1,6 +1,7 @@
 package agent
 
 import (
+	"math"
 	"strings"
 	"testing"
 	"time"
@@ -46,5 +47,21 @@ func TestForksWithoutProtection(t *testing.T) {
 	p := Exposure{Private: 100 << 20}.protection(balancer.Rates{Forks: 0.1}, output{}, false)
 	if price := p.PriceOn(balancer.Node{}, time.Hour); p.On || price.Forks < 0.1 || price.Total() != price.Forks {
 		t.Errorf("%+v costs %v", p, price)
+	}
+}
+
+func TestPoolWorkerWithTheCallsOfItsSibling(t *testing.T) {
+	pool := Exposure{On: true, SharesInput: true}
+	pool.Holds("pipe:[1]", true, false)
+	pool.Holds("pipe:[2]", false, true)
+	fiveTasks := Traffic{Calls: 15, Writes: 5, Bytes: 500, Written: 100}
+	for _, sibling := range []uint64{0, fiveTasks.Calls} {
+		y := Young{life: &life{}, worker: true, usualStart: sibling, usualTalk: math.Inf(1)}
+		y.CPU = 125 * time.Millisecond
+		y.Talks(fiveTasks, &balancer.View{})
+		y.Protect(pool, &balancer.View{})
+		if y.Birth.Protection.Forced != 400 {
+			t.Errorf("beside a sibling with %d calls, 40 tasks a second force %v copies", sibling, y.Birth.Protection.Forced)
+		}
 	}
 }
