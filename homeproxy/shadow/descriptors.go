@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"mosix/homeproxy"
+	"mosix/homeproxy/burst"
 	"mosix/homeproxy/late"
 	"mosix/homeproxy/ledger"
 	"mosix/internal/abi"
@@ -163,6 +164,9 @@ func (ds *descriptors) Opened(fd int32) { ds.alone[fd] = true }
 
 // Forget drops the answers that the call r may change.
 func (ds *descriptors) Forget(r homeproxy.Request) {
+	if r.Nr == burst.Call || r.Nr == abi.SysFutex { // they reach only memory
+		return
+	}
 	shared, all := homeproxy.Shares(r.Nr, r.Args)
 	if delete(ds.onlyReader, shared); all || homeproxy.MayReopen(r) {
 		clear(ds.onlyReader)
