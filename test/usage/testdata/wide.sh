@@ -50,12 +50,12 @@ ninja)
 	ninja >log
 	cksum ./*.o
 	;;
-cargo)
+cargo) # This job and mclapply are longer: a home with one processor does not risk a large move for a few seconds.
 	printf '[workspace]\nresolver = "2"\nmembers = ["c?"]\n[profile.dev]\nincremental = false\n' >Cargo.toml
 	for i in $parts; do
 		mkdir -p "c$i/src"
 		printf '[package]\nname = "c%d"\nversion = "0.1.0"\nedition = "2021"\n' "$i" >"c$i/Cargo.toml"
-		echo 'pub static S: u64 = { let (mut i, mut s) = (0, 0); while i < 400000 { s += i % 7; i += 1 } s };' >"c$i/src/lib.rs"
+		echo '#![allow(long_running_const_eval)] pub static S: u64 = { let (mut i, mut s) = (0, 0); while i < 2000000 { s += i % 7; i += 1 } s };' >"c$i/src/lib.rs"
 	done
 	cargo build --offline --quiet
 	cksum target/debug/*.rlib
@@ -77,7 +77,7 @@ from multiprocessing import Pool
 with Pool() as pool: print(pool.map(work, range(6)))"
 	;;
 mclapply)
-	Rscript -e 'work <- compiler::cmpfun(function(n) { s <- 0; for (i in n:3e7) s <- s + i; s })' -e 'unlist(parallel::mclapply(1:6, work))'
+	Rscript -e 'work <- compiler::cmpfun(function(n) { s <- 0; for (i in n:1e8) s <- s + i; s })' -e 'unlist(parallel::mclapply(1:6, work))'
 	;;
 large) # three nested makes with three compilers each; marks gets their starts, and their ends with KiB
 	echo "int table[] = { $(seq -s , 780000) };" >large.c
