@@ -133,6 +133,7 @@ func (g *Guest) cloneStopped(c *call, tid id.HomePID) error {
 			g.mu.Lock()
 			g.threads.of(c.TID).begun = 0 // before the thread runs and can begin another clone
 			g.mu.Unlock()
+			g.queue(c.Call, t) // a signal that was sent during the call precedes its result
 		} else {
 			err = errAskAgain
 		}

@@ -147,9 +147,11 @@ func (h *host) bear(c *hostend.Call) hostend.Step {
 		h.spawn("birth", func(wait waiter) {
 			if h.borrow(wait); c.Waits() {
 				h.stuck = false
-				h.p.bear(h.seize(wait, c.TID))
+				t := h.seize(wait, c.TID)
+				h.p.bear(t)
 				h.born[c.TID], h.y.notes[c.TID].unborn = false, false
 				h.m.Add(id.HomePID(c.Args[1]))
+				h.queue(wait, c, t)
 				h.m.EndBirth()
 			}
 			h.release(wait, func() { h.m.Return(true) })

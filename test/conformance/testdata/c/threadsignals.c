@@ -430,3 +430,42 @@ CASE(a_signal_for_the_process_ends_no_quick_call)
 	unblock(SIGALRM, 0);
 	EQ(failures[0] + failures[1], 0);
 }
+
+static volatile int prods_sent;
+
+static void *prods_first_thread(MAYBE void *unused)
+{
+	while (!over) {
+		syscall(SYS_tgkill, me, me, SIGUSR1);
+		prods_sent++;
+		while (prods < prods_sent && !over)
+			sched_yield();
+		nap(1);
+	}
+	return NULL;
+}
+
+static void *ends_at_once(void *result) { return result; }
+
+/* A signal that was sent during clone is handled by the end of the next call. */
+CASE(a_signal_reaches_a_thread_that_creates_threads)
+{
+	struct sigaction a = {.sa_handler = counted};
+	pthread_t sender, t;
+	int late = 0;
+	over = prods = prods_sent = 0;
+	OK(sigaction(SIGUSR1, &a, NULL));
+	EQ(pthread_create(&sender, NULL, prods_first_thread, NULL), 0);
+	for (int i = 0; i < 30; i++) {
+		EQ(pthread_create(&t, NULL, ends_at_once, NULL), 0);
+		int due = prods_sent;
+		unblock(SIGUSR1, 0);
+		late += prods < due;
+		EQ(pthread_join(t, NULL), 0);
+	}
+	over = 1;
+	EQ(pthread_join(sender, NULL), 0);
+	EQ(late, 0);
+	EQ(prods, prods_sent);
+	signal(SIGUSR1, SIG_DFL);
+}
