@@ -36,12 +36,17 @@ func IsDir(path string) bool {
 }
 
 // Walk calls do for dir, and for the entries that it has now. It leaves out directories of checkpoints.
+// It reads a directory only after do has accepted it.
 func Walk(dir string, do func(Entry, fs.FileInfo) error) error {
 	top := dir
 	if st, err := os.Stat(dir); err == nil && st.IsDir() { // it may be a symbolic link to one
 		top += "/."
 	}
-	return filepath.Walk(top, func(path string, st fs.FileInfo, err error) error {
+	return filepath.WalkDir(top, func(path string, entry fs.DirEntry, err error) error {
+		if err != nil {
+			return err
+		}
+		st, err := entry.Info()
 		if err != nil {
 			return err
 		}

@@ -71,9 +71,11 @@ func (w *Workdir) HasNeighbours(pid int) bool {
 
 // List returns the entries of w, each after its directory.
 func (w *Workdir) List() (all []Named, err error) {
-
 	err = Walk(string(w.Path), func(e Entry, _ fs.FileInfo) error {
 		path := filepath.Join(string(w.Path), string(e.Name))
+		if e.Mode.IsDir() && isCrowded(path) {
+			return errors.ErrUnsupported
+		}
 		file, err := os.OpenFile(path, OPath|syscall.O_NOFOLLOW, 0)
 		if err != nil {
 			return err
@@ -87,6 +89,17 @@ func (w *Workdir) List() (all []Named, err error) {
 		return err
 	})
 	return all, err
+}
+
+// isCrowded reports whether dir alone has too many entries for a Workdir. It reads no more than that.
+func isCrowded(dir string) bool {
+	file, err := os.OpenFile(dir, os.O_RDONLY|syscall.O_DIRECTORY, 0)
+	if err != nil {
+		return false // Walk reports it
+	}
+	defer file.Close()
+	names, _ := file.Readdirnames(maxWorkdirNames) // likewise
+	return len(names) == maxWorkdirNames
 }
 
 // AddWorkdir completes w, and adds it to j. If the job is not held, and may have changed the tree since its
