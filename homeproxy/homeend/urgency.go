@@ -53,9 +53,7 @@ func (m *Machine) Awaited(f ledger.File) {
 		return
 	}
 	w := &m.guard.wish
-	if w.beforeCut > 0 { // the copy under way may fail
-		w.beforeCut = Soon
-	}
+	w.awaitEarlier()
 	if slices.ContainsFunc(m.guard.All(), func(e ledger.Entry) bool { return e.File == f && e.At >= w.cut }) {
 		w.raise(Soon)
 	}
@@ -75,6 +73,13 @@ func (m *Machine) Urgency() Urgency {
 }
 
 func (w *wish) raise(u Urgency) { w.urgency = max(w.urgency, u) }
+
+// awaitEarlier says that a call before the last cut must not wait long, if the copy under way fails.
+func (w *wish) awaitEarlier() {
+	if w.beforeCut > 0 {
+		w.beforeCut = Soon
+	}
+}
 
 func (m *Machine) askForCopy() {
 	if !m.Protects() || m.host == nil {
@@ -115,9 +120,15 @@ func (m *Machine) hasten(e ledger.Entry, v ledger.Verdict) {
 	cut := w.cut
 	m.process.After(exitTime, func() {
 		// A truncation without new content is no save. It would also discard what others append while it waits.
-		if w.cut == cut && (v.Finishes || g.OnlyEmpties(e.File)) {
-			m.WantCopy(Urgent)
+		if !v.Finishes && !g.OnlyEmpties(e.File) {
+			return
 		}
+		if w.cut == cut {
+			m.WantCopy(Urgent)
+			return
+		}
+		w.awaitEarlier()
+		m.attend()
 	})
 }
 
