@@ -134,12 +134,7 @@ func (cs *commands) Processes(_ context.Context, asker control.Asker, all bool) 
 		if seen[id.HomePID(c.PID)] || guests[c.PID] {
 			continue
 		}
-		f, err := cs.permits.gather(c.PID)
-		if err != nil {
-			continue
-		}
-		p := cs.fromFacts(f, asker)
-		if all || len(p.Refusals) == 0 && len(cs.balance.unfit(f, false)) == 0 {
+		if p, ok := cs.busyRow(cs.balance.processOf(c), asker, all); ok {
 			seen[p.PID] = true
 			out = append(out, p)
 		}
@@ -167,7 +162,21 @@ func (cs *commands) Processes(_ context.Context, asker control.Asker, all bool) 
 	return out, nil
 }
 
-// row describes a process that has moved, or is moving.
+// busyRow describes a busy process that has never moved. Unless all is set, ok is false for one that cannot move.
+func (cs *commands) busyRow(who id.Process, asker control.Asker, all bool) (p control.Process, ok bool) {
+	if !all && cs.balance.isKnownToMove(who) {
+		p, ok = cs.row(home.State{Process: who})
+		return p, ok && (asker.Root() || asker.UID == p.UID)
+	}
+	f, err := cs.permits.gather(int(who.PID))
+	if err != nil {
+		return p, false
+	}
+	p = cs.fromFacts(f, asker)
+	return p, all || len(p.Refusals) == 0 && len(cs.balance.unfit(f, false)) == 0
+}
+
+// row describes a process by its state at home.
 func (cs *commands) row(s home.State) (control.Process, bool) {
 	pid := int(s.Process.PID)
 	st, err := procfs.Default.Stat(pid)

@@ -76,6 +76,23 @@ type verdict struct {
 	why      string
 	since    time.Time // of the first verdict in a row by which it cannot move; zero if it can
 	exposure agent.Exposure
+	spared   time.Duration // how long a yes is not checked again; see sparedFor
+}
+
+// sparedFor returns how long a yes must last, so that the checks of all busy processes take a twentieth of a processor.
+// Each worker of a pool has descriptors for all earlier ones. An old yes does no harm, because a move checks again.
+func sparedFor(took time.Duration, busy int) time.Duration {
+	const share, longest = 20, time.Minute
+	return min(share*took*time.Duration(busy), longest)
+}
+
+func (v verdict) isSpared() bool { return time.Since(v.at) < v.spared }
+
+// isKnownToMove reports whether p may move, by a verdict that is too dear to repeat.
+func (b *balance) isKnownToMove(p id.Process) bool {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	return b.verdicts[p].isSpared()
 }
 
 // A verdict is valid for verdictKept. It is valid for idleVerdictKept if the process has used less
@@ -367,9 +384,10 @@ func (b *balance) eligible(p id.Process, s sampler.Process) verdict {
 		b.verdicts = map[id.Process]verdict{}
 	}
 	b.mu.Unlock()
-	if ok && v.holds(s.CPU) {
+	if ok && (v.holds(s.CPU) || v.isSpared()) {
 		return v
 	}
+	began := time.Now()
 	f, err := b.permits.glance(s.PID)
 	since := v.since
 	v = verdict{at: time.Now(), cpu: s.CPU}
@@ -381,6 +399,7 @@ func (b *balance) eligible(p id.Process, s sampler.Process) verdict {
 		v.why = rs[0].Why
 	} else {
 		v.exposure = exposureOf(f, b.permits.protectOf(p))
+		v.spared = sparedFor(time.Since(began), len(b.processes()))
 	}
 	b.mu.Lock()
 	b.verdicts[p] = v

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"slices"
+	"strconv"
 	"strings"
 	"time"
 
@@ -104,12 +105,13 @@ func exposureOf(f eligible.Facts, protect config.Protect) (e agent.Exposure) {
 
 // readsAny reports whether process pid can read one of the pipes with these links.
 func readsAny(pid int, pipes []string) bool {
-	fds, _ := procfs.Default.FDs(pid) // empty if the process has ended
-	return slices.ContainsFunc(fds, func(fd procfs.FD) bool {
-		if !slices.Contains(pipes, fd.Link) {
+	fds, _ := procfs.Default.FDNumbers(pid) // empty if the process has ended
+	return slices.ContainsFunc(fds, func(fd int) bool {
+		link, _ := procfs.Default.Link(pid, "fd/"+strconv.Itoa(fd)) // empty if it is closed by now
+		if !slices.Contains(pipes, link) {
 			return false
 		}
-		info, err := procfs.Default.FDInfo(pid, fd.N)
+		info, err := procfs.Default.FDInfo(pid, fd)
 		return err == nil && info.Readable()
 	})
 }
