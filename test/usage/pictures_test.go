@@ -50,13 +50,15 @@ func takePictures(t *testing.T) {
 		time.Sleep(15 * time.Second) // each job is a step in the curves
 		u.startJob(name, i+1)
 	}
+	u.write("fit", "sleep 5\n")
+	u.run("mosixctl run --queue --detach -j 1 sh fit --seed {} ::: $(seq 50)")
 	time.Sleep(50 * time.Second)
 	if *pictures != "" {
 		top := u.terminal("mosixctl top")
 		top.press("", `(?s)n2 +■.*n3 +■.*@n1 +user1 +n[23] +away.*q quit`)
 		screen := top.html()
 		top.quit("q")
-		b.resize(1280, 640)
+		b.resize(1280, 760)
 		b.open(pageURL)
 		b.await(verdicts, `^good:.*\|good:.*\|:Saved \d`)
 		b.picture(filepath.Join(*pictures, "page.png"))
