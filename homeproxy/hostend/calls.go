@@ -32,6 +32,7 @@ type Call struct {
 	thread    *thread
 	answer    int64  // what the thread gets when it leaves the call
 	stops     bool   // it needs a stop for that
+	proceeds  bool   // the host's kernel makes it, in place of an answer
 	cancelled bool   // Cancel was sent for the request
 	adopted   bool   // an earlier agent may have sent that
 	whole     bool   // it is a transfer of a regular file, which the kernel never cuts short
@@ -170,10 +171,11 @@ func (m *Machine) take(c *Call, s Step) {
 		s = Keep(nil)
 	}
 	switch t.call = c; {
+	case s.state == Computing && m.wouldOvertake(t):
+		c.proceeds = true
+		s.state = Answered
 	case s.state == Computing:
-		m.enter(t, Computing)
-		t.moveOn()
-		m.process.Respond(c, 0, true)
+		m.proceed(c)
 		return
 	case s.state == AtHome:
 		m.send(c, s.req)
@@ -193,6 +195,13 @@ func (m *Machine) take(c *Call, s Step) {
 	if m.runOn(t); c.Waits() && s.work != nil {
 		m.process.Start(s.work)
 	}
+}
+
+// proceed lets the host's kernel make the call c.
+func (m *Machine) proceed(c *Call) {
+	m.enter(c.thread, Computing)
+	c.thread.moveOn()
+	m.process.Respond(c, 0, true)
 }
 
 // send sends a request of c home, with the next serial number of its thread unless it has one.
@@ -349,6 +358,10 @@ func (m *Machine) wake() {
 
 // release gives the thread of c its answer.
 func (m *Machine) release(c *Call) {
+	if c.proceeds {
+		m.proceed(c)
+		return
+	}
 	t := c.thread
 	if c.answer == -abi.ERestartBlock {
 		m.setBlock(t, c.Nr)

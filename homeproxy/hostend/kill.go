@@ -77,6 +77,13 @@ func (m *Machine) awaitsReceiver(c *Call) bool {
 	return c.sends && m.hasOwn(func(s signal) bool { return !s.atHome && m.State(s.TID) == Computing })
 }
 
+// wouldOvertake reports whether t has waited in a call while a signal was sent to it. The sender has not waited, so t
+// must be interrupted before the host's kernel makes that call. It then stops at the end of the call.
+func (m *Machine) wouldOvertake(t *thread) bool {
+	waited := t.state == AtHome || t.state == Working || t.state == Parked
+	return waited && t.call.Nr != abi.SysExit && m.hasOwn(func(s signal) bool { return !s.atHome && s.TID == t.tid })
+}
+
 // isSending reports whether the next agent would lose a signal of queueOwn, or send it again.
 func (m *Machine) isSending() bool {
 	return m.hasOwn(func(signal) bool { return true }) || slices.ContainsFunc(m.threads, func(t *thread) bool { return t.call != nil && t.call.sends })

@@ -445,27 +445,53 @@ static void *prods_first_thread(MAYBE void *unused)
 	return NULL;
 }
 
-static void *ends_at_once(void *result) { return result; }
-
-/* A signal that was sent during clone is handled by the end of the next call. */
-CASE(a_signal_reaches_a_thread_that_creates_threads)
+/* A signal that was sent during action is handled by the end of the next call. */
+static void prod_during(void (*action)(void))
 {
 	struct sigaction a = {.sa_handler = counted};
-	pthread_t sender, t;
+	pthread_t sender;
 	int late = 0;
 	over = prods = prods_sent = 0;
 	OK(sigaction(SIGUSR1, &a, NULL));
 	EQ(pthread_create(&sender, NULL, prods_first_thread, NULL), 0);
-	for (int i = 0; i < 30; i++) {
-		EQ(pthread_create(&t, NULL, ends_at_once, NULL), 0);
+	while (prods_sent < 40) {
+		action();
 		int due = prods_sent;
 		unblock(SIGUSR1, 0);
 		late += prods < due;
-		EQ(pthread_join(t, NULL), 0);
 	}
 	over = 1;
 	EQ(pthread_join(sender, NULL), 0);
+	unblock(SIGUSR1, 0);
 	EQ(late, 0);
 	EQ(prods, prods_sent);
 	signal(SIGUSR1, SIG_DFL);
+}
+
+static pthread_t brief;
+
+static void *ends_at_once(void *result) { return result; }
+
+static void replace_brief(void)
+{
+	EQ(pthread_join(brief, NULL), 0);
+	EQ(pthread_create(&brief, NULL, ends_at_once, NULL), 0);
+}
+
+CASE(a_signal_overtakes_clone)
+{
+	EQ(pthread_create(&brief, NULL, ends_at_once, NULL), 0);
+	prod_during(replace_brief);
+	EQ(pthread_join(brief, NULL), 0);
+}
+
+static void change_action(void)
+{
+	signal(SIGUSR2, SIG_IGN);
+	signal(SIGUSR2, SIG_DFL);
+}
+
+CASE(a_signal_overtakes_sigaction)
+{
+	prod_during(change_action);
 }
