@@ -69,47 +69,6 @@ type balance struct {
 	candidates []balancer.Candidate
 }
 
-// verdict caches why a process may not move; why is "" if it may. The check costs a millisecond.
-type verdict struct {
-	at       time.Time
-	cpu      time.Duration // CPU time of the process when it was judged
-	why      string
-	since    time.Time // of the first verdict in a row by which it cannot move; zero if it can
-	exposure agent.Exposure
-	spared   time.Duration // how long a yes is not checked again; see sparedFor
-}
-
-// sparedFor returns how long a yes must last, so that the checks of all busy processes take a twentieth of a processor.
-// Each worker of a pool has descriptors for all earlier ones. An old yes does no harm, because a move checks again.
-func sparedFor(took time.Duration, busy int) time.Duration {
-	const share, longest = 20, time.Minute
-	return min(share*took*time.Duration(busy), longest)
-}
-
-func (v verdict) isSpared() bool { return time.Since(v.at) < v.spared }
-
-// isKnownToMove reports whether p may move, by a verdict that is too dear to repeat.
-func (b *balance) isKnownToMove(p id.Process) bool {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	return b.verdicts[p].isSpared()
-}
-
-// A verdict is valid for verdictKept. It is valid for idleVerdictKept if the process has used less
-// than idleVerdictCPU after the verdict. A reason against a move is expected to last as long again,
-// up to that time. A move always judges the process again.
-const (
-	verdictKept     = 5 * time.Second
-	idleVerdictKept = time.Minute
-	idleVerdictCPU  = 100 * time.Millisecond
-)
-
-// holds reports whether the verdict is still valid. cpu is the current CPU time of the process.
-func (v verdict) holds(cpu time.Duration) bool {
-	age := time.Since(v.at)
-	return age < verdictKept || age < idleVerdictKept && (cpu-v.cpu < idleVerdictCPU || !v.since.IsZero() && age < v.at.Sub(v.since))
-}
-
 // policy returns the policy in force, which a reload may replace.
 func (b *balance) policy() balancer.Policy { return *b.chosen.Load() }
 
@@ -376,37 +335,6 @@ func (c checks) Rules() (map[id.Node]string, string) {
 	return barred, verdict.Why()
 }
 
-// eligible judges whether the balancer may move a process at home. It caches the answer.
-func (b *balance) eligible(p id.Process, s sampler.Process) verdict {
-	b.mu.Lock()
-	v, ok := b.verdicts[p]
-	if len(b.verdicts) > 4096 {
-		b.verdicts = map[id.Process]verdict{}
-	}
-	b.mu.Unlock()
-	if ok && (v.holds(s.CPU) || v.isSpared()) {
-		return v
-	}
-	began := time.Now()
-	f, err := b.permits.glance(s.PID)
-	since := v.since
-	v = verdict{at: time.Now(), cpu: s.CPU}
-	if err != nil {
-		v.why = err.Error()
-	} else if rs := eligible.Judge(f, b.permits.balancerFor(f), nil); len(rs) > 0 {
-		v.why, v.since = rs[0].Why, cmp.Or(since, v.at)
-	} else if rs := b.unfit(f, false); len(rs) > 0 {
-		v.why = rs[0].Why
-	} else {
-		v.exposure = exposureOf(f, b.permits.protectOf(p))
-		v.spared = sparedFor(time.Since(began), len(b.processes()))
-	}
-	b.mu.Lock()
-	b.verdicts[p] = v
-	b.mu.Unlock()
-	return v
-}
-
 // decide asks the policy once and starts the moves that it wants.
 func (b *balance) decide() {
 	b.mu.Lock()
@@ -476,7 +404,7 @@ func (b *balance) act(ctx context.Context, m balancer.Move, x balancer.Attempt) 
 	b.log.Info("the balancer starts a move", "process", m.Process, "to", m.To, "reason", m.Reason)
 	t0 := time.Now()
 	var bytes uint64
-	if m.Process.Home == b.name && !b.permits.stillMayLeave(ctx, m.Process) {
+	if m.Process.Home == b.name && (!b.stillEligible(m) || !b.permits.stillMayLeave(ctx, m.Process)) {
 		result = api.ResultRefused
 	} else if m.Process.Home == b.name {
 		f, err := eligible.Gather(procfs.Default, int(m.Process.PID), eligible.Options{OwnerOnly: true})
