@@ -87,6 +87,8 @@ func (m *Machine) sendOutbox() {
 			continue
 		case stall != nil && stall.paused:
 			return
+		case e.Nr == abi.SysMunmap && m.inheritsUnmap():
+			return
 		}
 		if e.Nr == abi.SysExit && len(t.queue) > 0 && t.queue[0].Seq == 0 { // the work of DoNow would end with t
 			return
@@ -100,6 +102,12 @@ func (m *Machine) sendOutbox() {
 		}
 		m.write(t, e)
 	}
+}
+
+// inheritsUnmap reports whether an munmap of an earlier agent has not ended. If its repetition passed it, it could
+// remove a later mapping.
+func (m *Machine) inheritsUnmap() bool {
+	return slices.ContainsFunc(m.threads, func(t *thread) bool { return t.state == Inherited && t.Slot().Unmaps })
 }
 
 // write lets the idle thread t begin the held call e.

@@ -68,6 +68,7 @@ type Slot struct {
 	Count  uint32 // of all calls, also the agent's
 	Busy   bool   // the last of them has not ended
 	Ret    int64  // its result
+	Unmaps bool   // it is munmap; valid if Busy is true
 }
 
 // Nature is what only the shadow knows about a call.

@@ -63,6 +63,7 @@ func (sl *slot) Slot() homeend.Slot {
 	if sl.Epoch == uint64(sl.s.Epoch) {
 		at.Seq = id.Seq(sl.Seq)
 	}
+	at.Unmaps = sl.Nr == abi.SysMunmap
 	return at
 }
 

@@ -128,6 +128,7 @@ func (s *stub) act() { s.y.home.act() }
 
 func (s *stub) Slot() homeend.Slot {
 	at := s.slot
+	at.Unmaps = s.call != nil && s.call.Nr == abi.SysMunmap
 	if !at.Saved {
 		at.Result = at.Ret
 	}
