@@ -129,3 +129,12 @@ func TestJobRunsOnOneNode(t *testing.T) {
 		n2.await(twenty+" && echo same", `^same$`)
 	})
 }
+
+func TestStartWithoutCheckpointIsAnnounced(t *testing.T) {
+	scene := savingLab(t, lab.Options{Name: "afresh", Nodes: 1})
+	scene("killed", func(u login) {
+		const run = `mosixctl run --checkpoint 1h --dir saved -- sh -c '[ -e go ] || kill -KILL $$' 2>&1 | cat`
+		u.expect(run, 0, `^$`)
+		u.expect("touch go; "+run, 0, `before its first checkpoint.*from its beginning`)
+	})
+}

@@ -74,6 +74,9 @@ func (a App) Run(ctx context.Context, r Run) error {
 		case record.Last.Runs():
 			return nil, fmt.Errorf("the job in %s still runs, as process %d", r.Dir, record.Last.PID)
 		}
+		if len(versions) == 0 && record.Last.PID != 0 && slices.Equal(record.Command, command) {
+			a.notice("The last run in %s has ended before its first checkpoint. The job starts from its beginning.", r.Dir)
+		}
 		record.Command, record.Inputs, record.Directory, record.Period = command, r.Inputs, checkpoint.Text(here), r.Period
 		if err := dir.SetRecord(record); err != nil {
 			return nil, err
