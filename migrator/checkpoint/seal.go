@@ -134,7 +134,7 @@ func (j *Job) findNames() error {
 func (f *File) seal() error {
 	var st syscall.Stat_t
 	if err := syscall.Stat(string(f.Path), &st); err != nil || st.Ino != f.Inode {
-		return fmt.Errorf("the job has %s open, but that path does not lead to its file any more; try again", f.Path)
+		return fmt.Errorf("the job has %s open, but that path does not lead to its file here; try again if it was just renamed, or else use mosixctl redirect", f.Path)
 	}
 	file, _, err := OpenExisting(string(f.Path))
 	if err != nil {
