@@ -26,7 +26,7 @@ const own = "/run/own"
 func bare(t *testing.T, name string, n int) *cluster.Cluster {
 	t.Helper()
 	cluster.Need(t)
-	c, err := cluster.Up(lab.Options{Name: name, Nodes: n, NoAgents: true})
+	c, err := cluster.Up(lab.Options{Name: fmt.Sprintf("%s-%d", name, os.Getpid()), Nodes: n, NoAgents: true})
 	if err != nil {
 		t.Fatal(err)
 	}
