@@ -158,7 +158,7 @@ func (m *Machine) isUndisturbed(c *Call) bool {
 // keepPartial lets the thread of c transfer only the rest when it repeats the call.
 func (c *Call) keepPartial() {
 	if c.Data != nil && c.Data.Total() > 0 {
-		c.thread.partial = partial{Notice: c.Notice, n: uint64(c.Data.Total())}
+		c.thread.partial = partial{Notice: c.Notice, n: uint64(c.Data.Total()), homeward: c.Homeward}
 	}
 }
 
