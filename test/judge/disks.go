@@ -22,6 +22,10 @@ type disk struct {
 	mount string   // mounts it on mnt
 	reset string   // makes w and race in the directory $place as they are at the start of a script
 
+	// beforeMaps runs ahead of a script that maps files. A mapping of a lower file of overlayfs misses later
+	// writes, and one of an upper file sees them. A program cannot tell which it has, so both results are right.
+	beforeMaps string
+
 	launcher []string // starts the player in a sandbox; nil: there is none
 
 	small       bool // scripts can fill it
@@ -56,8 +60,9 @@ func allDisks() []*disk {
 		{name: "ext4", needs: []string{"mkfs.ext4"}, extents: true, mount: ext4("160M", "mnt"), reset: reset, places: 16},
 		{name: "tmpfs", mount: "mount -t tmpfs -o size=160m tmpfs mnt", reset: reset, places: 16},
 		{name: "overlay", extents: true, needs: []string{"mkfs.ext4"},
-			mount: "mkdir base; " + ext4("160M", "base") + "; mkdir base/lower; populate base/lower/0; " + overlay,
-			reset: "umount -l mnt; rm -rf base/upper base/work; " + overlay},
+			mount:      "mkdir base; " + ext4("160M", "base") + "; mkdir base/lower; populate base/lower/0; " + overlay,
+			reset:      "umount -l mnt; rm -rf base/upper base/work; " + overlay,
+			beforeMaps: "populate mnt/0"},
 		// Without hard_remove, libfuse keeps removed files under other names for an unknown time.
 		{name: "fuse", needs: []string{"bindfs"}, reset: reset, coarseTimes: true,
 			mount: "mkdir base; bindfs -o hard_remove,attr_timeout=0,entry_timeout=0,negative_timeout=0 base mnt </dev/null >/dev/null 2>&1"},

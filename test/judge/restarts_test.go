@@ -24,8 +24,7 @@ func TestRestarts(t *testing.T) {
 	for n := *seed; n < *seed+cmp.Or(*count, 64); n++ {
 		s := parseScript(regexp.MustCompile(`watch=\S+`).ReplaceAllString(scripts(allDisks(), themes...).Example(n).String(), "watch=0")) // inotify is refused
 		d := disks[s.setting("disk")]
-		// A mapping of a lower file of overlayfs misses later writes. After a restart it sees them.
-		if d == nil || d.name == "overlay" && strings.Contains(s.String(), "mmap") {
+		if d == nil {
 			counts["left out"]++
 			continue
 		}

@@ -39,6 +39,12 @@ func buildPlayer(dir string) (string, error) {
 
 // play runs a script on fresh files. mode is home, slow or moved.
 func play(c *cluster.Cluster, d *disk, s script, mode string) (trace, error) {
+	if d.beforeMaps != "" && strings.Contains(s.String(), "mmap") {
+		if err := d.shell(c, d.beforeMaps); err != nil {
+			return trace{}, err
+		}
+	}
+
 	ctx, cancel := context.WithTimeout(context.Background(), patience)
 	defer cancel()
 	var complaints bytes.Buffer
