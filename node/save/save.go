@@ -90,7 +90,7 @@ func Save(o Options, root id.Process, stop bool, conn io.ReadWriter) error {
 	}
 	if r, ok := errors.AsType[*ferry.RefusedError](err); ok {
 		err = &checkpoint.Failure{Text: fmt.Sprintf("process %d cannot be saved", root.PID), Refusals: r.Refusals}
-	} else if errors.Is(err, fs.ErrNotExist) && isEnding(int(root.PID)) { // its files in /proc have gone
+	} else if (errors.Is(err, fs.ErrNotExist) || errors.Is(err, errReplaced)) && isEnding(int(root.PID)) { // its files in /proc and its memory have gone
 		err = tracer.ErrGone
 	}
 	if err != nil {
