@@ -530,20 +530,32 @@ static long asked_at_home(long i, MAYBE int fd)
 	struct answer a = ask((int)i);
 	return a.ret << 32 | (long)a.err << 16 | a.length;
 }
-__attribute__((constructor)) static void opens_what_is_asked(void)
+
+/* A socket with a filter cannot be saved. So only the case that asks for the filter gets one. */
+static void attach_filter(int argc, char **argv)
 {
-	struct sockaddr_in in = {.sin_family = AF_INET, .sin_addr.s_addr = htonl(INADDR_LOOPBACK)};
 	struct sock_filter all[] = {{6, 0, 0, 0xffff}};
 	struct sock_fprog program = {1, all};
+	if (argc < 3 || strcmp(argv[2], "lengths_without_a_buffer") != 0)
+		return;
+	if (setsockopt(filtered, SOL_SOCKET, SO_ATTACH_FILTER, &program, sizeof program))
+		perror("filter to ask");
+}
+
+__attribute__((constructor)) static void opens_what_is_asked(int argc, char **argv)
+{
+	struct sockaddr_in in = {.sin_family = AF_INET, .sin_addr.s_addr = htonl(INADDR_LOOPBACK)};
+	
 	socklen_t n = sizeof in;
 	int pair[2];
 	plain_file = open("/tmp", O_TMPFILE | O_RDWR, 0600);
 	bound = socket(AF_INET, SOCK_DGRAM, 0), peer = socket(AF_INET, SOCK_DGRAM, 0), filtered = socket(AF_INET, SOCK_DGRAM, 0);
 	if (bind(bound, (struct sockaddr *)&in, n) || getsockname(bound, (struct sockaddr *)&in, &n) || connect(peer, (struct sockaddr *)&in, n) ||
-	    setsockopt(filtered, SOL_SOCKET, SO_ATTACH_FILTER, &program, sizeof program) || socketpair(AF_UNIX, SOCK_DGRAM, 0, pair) ||
-	    write(pair[1], "seven..", 7) != 7)
+	    socketpair(AF_UNIX, SOCK_DGRAM, 0, pair) || write(pair[1], "seven..", 7) != 7)
 		perror("sockets to ask");
+		attach_filter(argc, argv);
 	datagram = pair[0];
+
 	friend_calls[5] = asked_at_home;
 }
 
