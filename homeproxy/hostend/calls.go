@@ -330,7 +330,7 @@ func (m *Machine) receive(c *Call, res homeproxy.Result) {
 		}
 	}
 	switch {
-		case res.NeedsCopy && c.Homeward != "": // a copy must not have the count of the earlier pieces
+	case res.NeedsCopy && c.Homeward != "": // a copy must not have the count of the earlier pieces
 		m.take(c, ComeHome(c.Homeward))
 	case res.NeedsCopy:
 
