@@ -46,7 +46,7 @@ type workerID struct{ home, pid int }
 
 type worker struct {
 	instance
-	tasks  []time.Time // when it has first finished each task
+	tasks  []time.Time // when it has finished each task
 	killed bool
 }
 
@@ -138,7 +138,11 @@ func (s *scheduler) record(key workerID, i instance, now time.Time) {
 	}
 	w := s.all[key]
 	w.instance = i
-	for len(w.tasks) < int(i.Done/s.task.Seconds()) {
+	finished := int(i.Done / s.task.Seconds())
+	if i.ready(now) && finished < len(w.tasks) { // a takeover has lost these tasks, so their lines are not late
+		w.tasks = w.tasks[:finished]
+	}
+	for len(w.tasks) < finished {
 		w.tasks = append(w.tasks, now)
 	}
 }
