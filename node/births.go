@@ -164,7 +164,6 @@ func (b *balance) watchBirths() {
 			if sent {
 				hopeful = time.Now()
 			}
-
 			for _, y := range due {
 				if y.Loads() && full {
 					nursery.Add(y.PID)
@@ -276,7 +275,6 @@ func (b *balance) placeAll(due []agent.Young) (sent bool) {
 		if x, ok := b.start(m); ok {
 			sent = true
 			b.spawn(func() { b.act(b.ctx, m, x) })
-
 		} else if !b.isLeaving(y.ID) {
 			b.cancelReservations(y.ID, []balancer.Told{{Node: m.To}}, "")
 		}

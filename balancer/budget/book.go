@@ -40,7 +40,6 @@ const (
 )
 
 const (
-
 	// doubt is work in seconds that each bill is credited with. So a bill with little evidence is low.
 	doubt = 0.1
 	// kindDoubt is a further credit for a kind. One small process that returns at once must not keep all others at home.

@@ -333,7 +333,6 @@ func (m *Machine) receive(c *Call, res homeproxy.Result) {
 	case res.NeedsCopy && c.Homeward != "": // a copy must not have the count of the earlier pieces
 		m.take(c, ComeHome(c.Homeward))
 	case res.NeedsCopy:
-
 		m.take(c, m.needCopy(c))
 	case res.AtHome:
 		m.take(c, ComeHome(name))
