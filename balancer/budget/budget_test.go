@@ -126,6 +126,22 @@ func TestCopiesWaitForEvictions(t *testing.T) {
 	}
 }
 
+func TestOnlyDueCopiesBeginBesideAHomecoming(t *testing.T) {
+	for _, need := range []Need{ForCall, ForReader, ForFile, ForSafety} {
+		c := Copies{Homecomings: 1}
+		c.Ask(process(1), need, time.Hour)
+		wait := max(time.Duration(need), 0)
+		if wait > 0 {
+			if _, early := c.Grant(time.Hour + wait - time.Second); early {
+				t.Errorf("a copy that can wait for %v begins earlier", wait)
+			}
+		}
+		if _, granted := c.Grant(time.Hour + wait); !granted {
+			t.Errorf("a copy that can wait for %v waits longer", wait)
+		}
+	}
+}
+
 // Otherwise the copies for a few logs would keep all further workers at home.
 func TestCopiesForOutputAreRelaxed(t *testing.T) {
 	for need, want := range map[Need]bool{ForCall: false, ForReader: true, ForFile: true} {

@@ -14,7 +14,7 @@ type homecoming struct {
 	Offer
 	members  []*process
 	accepted bool // Offer has its answer
-	evicts   bool // it counts in budget.Copies.Evictions
+	evicts   bool // it counts in budget.Copies.Evictions; an Optional one counts in Homecomings
 	outdated bool // a guest has attached after its last image
 }
 
@@ -69,6 +69,9 @@ func (e Offer) atHome(p *process) error {
 	if e.ForOwner && p.isProtected() {
 		h.evicts = true
 		p.m.turns.Evictions++
+	}
+	if e.Optional {
+		p.m.turns.Homecomings++
 	}
 	return nil
 }
@@ -211,8 +214,14 @@ func (p *process) leaveHomecoming() {
 	}
 	p.homecoming = nil
 	h.members = slices.DeleteFunc(h.members, func(x *process) bool { return x == p })
-	if h.evicts && len(h.members) == 0 {
+	if len(h.members) > 0 {
+		return
+	}
+	if h.evicts {
 		p.m.turns.Evictions--
+	}
+	if h.Optional {
+		p.m.turns.Homecomings--
 	}
 }
 

@@ -4,6 +4,7 @@ import (
 	"testing"
 	"time"
 
+	"mosix/balancer/budget"
 	"mosix/internal/id"
 	"mosix/migrator"
 )
@@ -336,6 +337,19 @@ func TestNoTurnBesideAnEviction(t *testing.T) {
 	s.on(a, ShadowEnded{})
 	s.on(id.Process{}, TurnTick{})
 	s.saw("Disconnect SendTurn")
+}
+
+func TestUnreadOutputWaitsForAHomecomingOfTheBalancer(t *testing.T) {
+	s := atHome(t)
+	s.settle(protected, a, b)
+	onward := offer(3)
+	onward.Optional = true
+	s.on(a, onward)
+	s.on(b, WantTurn{Conn: 2, Need: budget.ForFile})
+	s.saw("WakeTurns")
+	s.on(a, HomecomingFailed{Offer: 3, Err: ErrCopy})
+	s.on(id.Process{}, TurnTick{})
+	s.saw("SendTurn")
 }
 
 func TestAdoptedTakeover(t *testing.T) {
