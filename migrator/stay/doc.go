@@ -8,7 +8,7 @@
 //
 // # Words
 //
-//	agent       mosixd; its packages node/home and node/host are the drivers of the two machines
+//	agent       mosixd; its packages node/home and node/host are the drivers of Home and Host
 //	keeper      the small process on the host that kills guests at the end of their lease
 //	region      memory that an agent shares with a shadow or a guest; it outlives the agent
 //	store       the file at home that has the copy
@@ -32,13 +32,14 @@
 //  1. The host gets the order GoHome with Yield. It does not let the copy finish: CancelCopy.
 //     Home keeps its last complete copy.
 //  2. After CopyEnded the host begins a homecoming that freezes the guest first: SendHome.
-//  3. Home gets Offer. It discards the incomplete copy, and grants no turns until the end.
+//  3. Home gets Offer. It discards the incomplete copy, and grants no turns until the homecoming ends.
 //  4. If the homecoming fails or is refused, the host tries again after 50 ms.
 //  5. When the owner's time is up, the driver cancels the order. The host kills the guest, and
 //     reports that. Home takes over, after the report or after a silence.
 //
-// A guest without a copy is never killed for the owner. It gets two attempts without a time limit.
-// So home gives a valid copy up only with the host's consent: see consent.go.
+// The host does not kill a guest that it knows to have no copy, nor one for which it has sent MayDrop.
+// Such a guest gets two attempts without a time limit. Home gives a valid copy up only after that
+// frame: see consent.go.
 //
 // # The link fails after Commit
 //
@@ -46,16 +47,16 @@
 //
 //  1. Home is Unconfirmed. It cannot know whether the guest runs, and has made none of its calls.
 //  2. The guest has only the short lease. If it attaches in time, the phase becomes Away.
-//     If the link fails in the last step of that attach, home must wait for the long lease.
+//     If the link fails between AskLongLease and Connect, home must wait for the long lease.
 //  3. Otherwise the keeper kills it. Home waits migrator.Margin longer, and the process continues
 //     from the state in which it left: Resume. A family waits for its longest lease.
 //
 // On the way home:
 //
 //  1. Before Commit, home has stored the last image (Ready), and the host has shortened the lease.
-//     Home shortens it too, unless that frame is also lost.
+//     Home shortens it too, unless the host's notice (LeasesShortened) is also lost.
 //  2. The host gets no answer to Commit. The guest is Fenced: it never runs or attaches again.
-//  3. If Commit has arrived, the process runs at home at once.
+//  3. If Commit has arrived, the process runs at home at once, unless an attach has overtaken it.
 //  4. If not, home is Undecided: the host may have given up before Commit, and would then attach.
 //     At the end of the lease, the process continues from the last image: Resume.
 //
@@ -67,9 +68,10 @@
 //
 // The command gives up to three orders: Migrate, then Recall if the process is away, and then
 // Reserve if its target is another host. Migrate only asks, and moves nothing. A command sets
-// Migrate.Patient and Recall.Limited. A takeover waits only for a move that is about to have its result.
+// Migrate.Patient and Recall.Limited. It delays a takeover only while it holds a reservation, and in
+// the phases Landing and Ready.
 //
-//  1. In TakingOver, Migrate passes. Recall sends nothing, and waits for up to a minute.
+//  1. In TakingOver, Migrate succeeds, but see step 3. Recall sends nothing, and waits for up to a minute.
 //  2. The end of the takeover answers Recall like a homecoming. The command goes on from home.
 //  3. In Restoring the process may already run. Migrate waits for the end of that phase, and then
 //     judges from home. So "migrate home" gets ErrAlreadyThere. A command whose target is the lost

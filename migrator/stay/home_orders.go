@@ -138,8 +138,8 @@ func (e Release) atHome(p *process) error {
 }
 
 // Recall is the order to bring a process home. It succeeds when the stay ends in any way, but gets
-// ErrKilled if the process was killed. It fails with an *Outage. With an error, the Answer has Host,
-// and in Failure the error of the last homecoming.
+// ErrKilled if the process was killed. During an outage it fails with an *Outage, unless it is Patient.
+// With an error, the Answer has Host, and in Failure the error of the last homecoming.
 type Recall struct {
 	Order    Order
 	Cause    string // for the host

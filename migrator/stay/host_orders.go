@@ -21,8 +21,9 @@ const (
 	// Insist tries until it succeeds, with growing pauses. A call of the guest needs home.
 	Insist Effort = "insist"
 	// Yield freezes the guest first, because the owner wants the machine. A protected guest tries until
-	// Cancel, which kills it. Any other ignores Cancel, and gets two attempts. A frozen move does not
-	// survive a stall of the link, so the second one sends memory while the guest runs.
+	// Cancel, which kills it. An unprotected guest ignores Cancel, and gets two attempts. So does one
+	// for which MayDrop was sent. A frozen move does not survive a stall of the link, so the second
+	// attempt sends memory while the guest runs.
 	Yield Effort = "yield"
 )
 
