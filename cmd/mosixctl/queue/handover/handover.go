@@ -11,6 +11,9 @@
 package handover
 
 import (
+	"path/filepath"
+	"strings"
+
 	"mosix/cmd/mosixctl/queue"
 	"mosix/cmd/mosixctl/queue/record"
 	"mosix/migrator/checkpoint"
@@ -30,6 +33,11 @@ type place struct {
 	Path checkpoint.Text `json:"path"`
 	// Probe is a new file on the same file system. A receiver that sees it shares the place.
 	Probe checkpoint.Text `json:"probe"`
+}
+
+// contains reports whether other lies below p.
+func (p place) contains(other place) bool {
+	return p.Path != "" && strings.HasPrefix(filepath.Clean(string(other.Path)), filepath.Clean(string(p.Path))+"/")
 }
 
 // shared is the answer to an offer. The files of a shared place are not sent.

@@ -55,6 +55,17 @@ func FuzzOffer(f *testing.F) {
 	})
 }
 
+func TestJobLogAmongCheckpoints(t *testing.T) {
+	t.Setenv("HOME", t.TempDir())
+	dir := checkpoint.Text(t.TempDir())
+	for log, refused := range map[checkpoint.Text]bool{"/./saved/log": true, "/saved.log": false} {
+		_, err := offer{Log: place{Path: dir + log}, Checkpoints: place{Path: dir + "/saved"}}.judge()
+		if (err != nil) != refused {
+			t.Errorf("%s: %v", log, err)
+		}
+	}
+}
+
 // A connection that breaks starts no queue. The files stay only if the sender may have got the new name.
 func TestBrokenConnection(t *testing.T) {
 	t.Setenv("HOME", t.TempDir())

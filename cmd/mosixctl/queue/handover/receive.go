@@ -78,6 +78,10 @@ func (o offer) judge() (shared, error) {
 		refuse(err.Error())
 	}
 	sh := shared{Log: exists(string(o.Log.Probe)), Checkpoints: exists(string(o.Checkpoints.Probe))}
+	if !sh.Checkpoints && o.Checkpoints.contains(o.Log) {
+		refuse(fmt.Sprintf("Its job log is inside %s, and the two cannot travel together. Start the queue with a --joblog outside of --dir.", o.Checkpoints.Path))
+		return sh, &checkpoint.Failure{Text: "it was refused", Refusals: reasons}
+	}
 	var arriving []string
 	if o.Log.Path != "" && !sh.Log {
 		arriving = append(arriving, string(o.Log.Path), queue.OutputDir(string(o.Log.Path)))
