@@ -58,14 +58,23 @@ func heirOf(moved State) (Record, bool) {
 // It returns the last state.
 func (r Record) Follow(stdout, stderr io.Writer) (State, error) {
 	var out, errs tail
+	var followed Record
 	s, err := r.watch(func(r Record, s State) error {
 		if s.Output == "" && s.Runs() {
 			return fmt.Errorf("queue %s prints to its own terminal or pipe; to follow a queue, start it with --detach", s.Name)
 		}
+		if r == followed && out.path != string(s.Output) { // a queue in a terminal has ended, and kept the rest in its record
+			if err := out.copyTo(stdout); err != nil {
+				return err
+			}
+			out = tail{}
+		}
+		followed = r
 		out.path, errs.path = string(s.Output), r.Path(Stderr)
 		return cmp.Or(out.copyTo(stdout), errs.copyTo(stderr))
 	})
-	if err != nil || s.State == api.QueueFinished {
+	rescued := s.Temporary && out.path == followed.Path(Stdout) // the queue may not yet have removed the waiting output
+	if err != nil || s.State == api.QueueFinished || rescued {
 		return s, err
 	}
 	waiting, err := queue.FindWaiting(string(s.Log))

@@ -92,6 +92,31 @@ func TestFollowAfterACrash(t *testing.T) {
 	}
 }
 
+// A queue in a terminal records its end before it removes its temporary directory.
+func TestRescuedOutputAppearsOnce(t *testing.T) {
+	t.Setenv("HOME", t.TempDir())
+	h, err := Create()
+	if err != nil {
+		t.Fatal(err)
+	}
+	s := h.Detached(State{})
+	s.Detached, s.Temporary = false, true
+	s.End(api.QueueInterrupted, 130)
+	err = errors.Join(h.SetState(s), os.Mkdir(h.Path("log.output"), 0o700))
+	h.Release()
+	for name, text := range map[string]string{Stdout: "two\n", Log: "Seq\t\n2\t\n", "log.output/2.out": "two\n"} {
+		err = errors.Join(err, os.WriteFile(h.Path(name), []byte(text), 0o600))
+	}
+	if err != nil {
+		t.Fatal(err)
+	}
+	var out strings.Builder
+	_, err = h.Follow(&out, &out)
+	if err != nil || out.String() != "two\n" {
+		t.Errorf("%q, %v", &out, err)
+	}
+}
+
 func TestWaitFollowsAMoveWithinOneHome(t *testing.T) {
 	t.Setenv("HOME", t.TempDir())
 	h, err := Create()
