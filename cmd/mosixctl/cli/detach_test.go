@@ -23,6 +23,17 @@ func TestQueueCanBeLeft(t *testing.T) {
 		"signal-with-a-pipe": {
 			`$P --tag "${sweep[@]}" | cat & signal TERM; $J follow; echo $?`,
 			`.*interrupted\n.*2 finished jobs is kept; mosixctl jobs follow q1.*\n2\tr2\n3\tr3\n.*interrupted.*\n130\n`},
+		"ssh-hangs-up": {
+			`exec 5> >(:); wait $!; exec 6> >(:); wait $!
+			$P "${sweep[@]}" >&5 2>&6 & await 2/3; touch go; wait $!; echo $?; $J follow 2>/dev/null`,
+			`141\nr1\nr2\nr3\n`},
+		"reader-wants-no-more": {
+			`exec 5> >(:); wait $!; $P "${sweep[@]}" >&5 2>&5 & await 2/3; touch go; wait $!; echo $?; $J follow 2>/dev/null`,
+			`141\n`},
+		"follow-through-the-end": {
+			`$P -j2 'while [ {} = 2 -a -e list ]; do sleep 0.05; done; echo r{}' ::: 1 2 3 >out 2>err & await 2/3
+			$J follow >seen 2>/dev/null & until [ -s seen -o $SECONDS -gt 120 ]; do sleep 0.1; done; signal TERM; cat seen`,
+			`r1\nr3\n`},
 		"killed": {
 			`($P "${sweep[@]}" &); signal KILL; $J follow; echo $?; $J remove q1; ls | grep mosix-queue`,
 			`r2\nr3\n.*\n137\nQueue q1 is removed.*\n`},

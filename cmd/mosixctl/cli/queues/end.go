@@ -11,6 +11,7 @@ import (
 	"mosix/cmd/mosixctl/cli/console"
 	"mosix/cmd/mosixctl/queue"
 	"mosix/cmd/mosixctl/queue/record"
+	"mosix/internal/kern"
 	"mosix/migrator/checkpoint"
 	"mosix/node/api"
 )
@@ -27,7 +28,7 @@ func (r *Runner) End(failed int, err error) error {
 	state, status, message := r.outcome(failed, err)
 	s.End(state, status)
 	var kept rescued
-	unwanted := status == exitBrokenPipe && state == api.QueueInterrupted // a reader such as head wants no more
+	unwanted := status == exitBrokenPipe && state == api.QueueInterrupted && !r.hasLostStderr() // a reader such as head wants no more
 	if s.Temporary && !unwanted && (state == api.QueueInterrupted || state == api.QueueCancelled) {
 		kept = r.rescue(&s)
 		message = errors.Join(message, kept.note)
@@ -46,6 +47,20 @@ func (r *Runner) End(failed int, err error) error {
 	}
 	r.answerAtEnd(s)
 	return console.ExitWith(status, message)
+}
+
+// hasLostStderr reports whether standard error had a reader of its own, which has gone. That is how ssh without a
+// terminal hangs up.
+func (r *Runner) hasLostStderr() bool {
+	stderr, ok := r.Err.(*os.File)
+	if !ok {
+		return false
+	}
+	stdout, _ := r.Out.(*os.File)
+	out, _ := stdout.Stat()  // nil is not the same file
+	errs, _ := stderr.Stat() // as above
+	_, broken := kern.Events(stderr)
+	return broken && !os.SameFile(out, errs)
 }
 
 // outcome returns the last state of the queue, its exit status, and a message for its user or nil.
@@ -131,7 +146,6 @@ func (r *Runner) printWaiting(waiting queue.Waiting) (bytes int64, err error) {
 	var writers [2]io.Writer
 	var files []*os.File
 	for stream, name := range []string{record.Stdout, record.Stderr} {
-
 		f, err := r.held.Append(name)
 		if err != nil {
 			return 0, err
