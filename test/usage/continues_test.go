@@ -18,7 +18,7 @@ func (l login) saveAndEnd(prefix, pid string) {
 // bindUntilEnd mounts from at to on l's node, until the test ends.
 func (l login) bindUntilEnd(options, from, to string) {
 	l.root().run(fmt.Sprintf("mount --bind -o %s %s %s", options, from, to))
-	l.t.Cleanup(func() { l.root().run("umount " + to) })
+	l.t.Cleanup(func() { l.root().run("umount --lazy " + to) }) // a process that is ending can still use it
 }
 
 func TestRestartOnRestrictedNode(t *testing.T) {
