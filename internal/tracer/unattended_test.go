@@ -2,6 +2,7 @@ package tracer
 
 import (
 	"bufio"
+	"errors"
 	"fmt"
 	"os"
 	"os/exec"
@@ -14,7 +15,10 @@ import (
 	"golang.org/x/arch/x86/x86asm"
 
 	"mosix/internal/abi"
+	"mosix/internal/fault"
 	"mosix/internal/feature"
+	"mosix/internal/kern"
+	"mosix/internal/procfs"
 	"mosix/internal/stub"
 	"mosix/test/wait"
 )
@@ -43,6 +47,9 @@ func dieInjecting(how string) error {
 		if err := p.Plant(l, stub.Base, 1); err != nil {
 			return err
 		}
+		if how == "rest" || how == "wake" {
+			return dieWithOpenMask(l, how == "wake")
+		}
 		g := p.Region
 		le.PutUint64(g.Scratch(), 0) // 300 ms
 		le.PutUint64(g.Scratch()[8:], 3e8)
@@ -65,6 +72,48 @@ func dieInjecting(how string) error {
 		}
 		return fmt.Errorf("it outlived its call: %v", err)
 	})
+}
+
+// dieWithOpenMask ends the agent while t has the registers of a resting thread, and the mask of its program.
+func dieWithOpenMask(t *Thread, wakes bool) error {
+	request := 2 // Rest makes two, and Wake three
+	if wakes {
+		request = 5
+	}
+	faults := os.Getenv("TRACER_FAULTS")
+	err := os.WriteFile(faults, fmt.Appendf(nil, "%s crash at %d\n", kern.BeforeChange, request), 0o600)
+	if err := errors.Join(err, fault.Arm(faults)); err != nil {
+		return err
+	}
+	own, mask := t.Regs, t.Mask
+	return errors.Join(t.Rest(), t.Wake(own, mask), errors.New("it has outlived its fault"))
+}
+
+// TestRestingThreadBlocksSignals: the next agent finds no thread in a handler that would return into the region.
+func TestRestingThreadBlocksSignals(t *testing.T) {
+	feature.Need(t, feature.Unfiltered)
+	for _, how := range []string{"rest", "wake"} {
+		t.Run(how, func(t *testing.T) {
+			t.Parallel()
+			cmd := exec.Command("/bin/sh", "-c", `trap : USR1; echo ready; while :; do :; done`)
+			ready(t, cmd)
+			pid := cmd.Process.Pid
+			agent := exec.Command("/proc/self/exe")
+			agent.Env = append(os.Environ(), "TRACER_AGENT="+how, fmt.Sprint("TRACER_PID=", pid), "TRACER_FAULTS="+t.TempDir()+"/faults")
+			said, err := agent.CombinedOutput()
+			if err == nil || len(said) > 0 {
+				t.Fatalf("the agent said %q, %v", said, err)
+			}
+			wait.For(t, "the process pauses", func() bool {
+				c, _, _ := InCall(pid, pid)
+				return c.NR == syscall.SYS_PAUSE
+			})
+			st, err := procfs.Default.Status(pid)
+			if err != nil || uint64(st.SigBlk)&abi.SigBit(int(syscall.SIGUSR1)) == 0 {
+				t.Errorf("it blocks the signals %x: %v", st.SigBlk, err)
+			}
+		})
+	}
 }
 
 // killInjecting runs dieInjecting for process pid, and kills that agent during its call.
