@@ -17,8 +17,9 @@ const (
 	idleMargin = 0.2
 	// dearest is the highest budget.Cost.CPU with which a process leaves a full home. It returns above 1.
 	dearest = 0.8
-	// dearestGuess replaces dearest for an estimate, which sees only a part of the calls.
-	dearestGuess = 0.5
+	// dearestGuess replaces dearest for an estimate, which sees only a part of the calls. A pool hardly gains from
+	// about 0.5 on, and its estimate varies by a third from one look to the next.
+	dearestGuess = 0.35
 	// slightLink is a budget.Cost.Link with which a process leaves although the link is short.
 	slightLink = 0.005
 	// Any process may end right after its move. So a move that holds up all work at home for more than slightDelay

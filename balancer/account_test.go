@@ -116,7 +116,7 @@ func TestForcedCopiesArePricedBeforeTheMove(t *testing.T) {
 	host := behind(gige, "n2", 0)
 	host.Protects = true
 	v := balancer.View{Self: balancer.Node{Name: "n1", CPUs: 1, Speed: 1, Now: 5}, Nodes: []balancer.Node{host}, Budget: budget.Use{Scale: 1}}
-	for protection, leaves := range map[balancer.Protection]bool{{On: true, Forced: 100}: true, {On: true, Forced: 250}: false, {Forced: 250}: true} {
+	for protection, leaves := range map[balancer.Protection]bool{{On: true, Forced: 100}: true, {On: true, Forced: 170}: false, {Forced: 170}: true} {
 		got := balancer.NewDefault().Place(v, balancer.Birth{Life: time.Minute, Protection: protection}, nil, time.Hour, rand.New(rand.NewPCG(1, 1)))
 		if got.Done == leaves {
 			t.Errorf("%+v: %+v", protection, got)
