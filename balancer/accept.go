@@ -1,6 +1,7 @@
 package balancer
 
 import (
+	"cmp"
 	"fmt"
 	"math"
 	"time"
@@ -58,7 +59,7 @@ func Accept(v View, o Offer, _ time.Duration) Answer {
 		present = t.Now
 	}
 	g := gain(source, o.Load, t, present, o.Ready)
-	a.There = g.there
+	a.There = source.standard(g.there)
 	if g.value <= g.needed {
 		a.Why = fmt.Sprintf("the move would not pay: slowdown on %s %.2f, on %s %.2f (load %.2f with accepted processes); the difference must exceed %.2f",
 			o.From, g.here, t.Name, g.there, present, g.needed)
@@ -70,7 +71,7 @@ func Accept(v View, o Offer, _ time.Duration) Answer {
 	return a
 }
 
-// gains holds the slowdowns of a process before and after a move.
+// gains holds the slowdowns of a process before and after a move, for a CPU second of its source.
 type gains struct {
 	here, there float64 // slowdown: seconds per second of work
 	value       float64 // here - there
@@ -81,10 +82,21 @@ type gains struct {
 // includes the process, the load m of the target does not.
 func gain(source Node, n float64, target Node, m, ready float64) gains {
 	from, to := source.Capacity(), target.Capacity()
-	g := gains{here: from.Slowdown(n), there: to.Slowdown(m + to.Of(weight(ready))), needed: math.Max(from.Of(Stability), to.Of(Stability))}
+	g := gains{
+		here:   source.local(from.Slowdown(n)),
+		there:  source.local(to.Slowdown(m + to.Of(weight(ready)))),
+		needed: source.local(math.Max(from.Of(Stability), to.Of(Stability))),
+	}
 	g.value = g.here - g.there
 	return g
 }
+
+// local converts a slowdown for a CPU second of a standard processor into one for a CPU second of n. Loads and answers
+// have the first unit. The CPU time of a process and its waits are measured in the second.
+func (n Node) local(slowdown float64) float64 { return slowdown * cmp.Or(n.Speed, 1) }
+
+// standard is the inverse of local.
+func (n Node) standard(slowdown float64) float64 { return slowdown / cmp.Or(n.Speed, 1) }
 
 // weight returns the number of ready tasks that a process adds to a node. It is at least 1, because
 // a process that waited for its disk in the last period may compute in the next.

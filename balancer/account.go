@@ -139,14 +139,14 @@ func (p Default) returnOf(v View, c Candidate, now time.Duration) (m Move, ok bo
 	}
 	g := gain(v.Self, v.Self.Mean, home, home.Load, c.ReadyLast)
 	waiting := max(c.Talk, c.Charged.CPU) // Talk lacks the time that its calls take at home
-	here, there := g.here+waiting, slowdownAtHome(c, home)
+	here, there := g.here+waiting, v.Self.local(slowdownAtHome(c, home))
 	lost := time.Duration(float64(c.Waited) * min((here-there)/max(waiting, 1e-3), 1))
 	needed := g.needed
-	if there < home.Capacity().Alone()+idleMargin {
+	if there < v.Self.local(home.Capacity().Alone())+idleMargin {
 		needed = min(needed, idleMargin)
 	}
 	m = Move{Process: c.Process, To: home.Name, Gain: here - there, Cost: cost, Must: true,
-		Offer: Offer{Process: c.Process, From: v.Self.Name, Load: here + g.needed - needed, CPUs: v.Self.CPUs, Speed: v.Self.Speed, Ready: c.ReadyLast, Bytes: c.needs(home)}}
+		Offer: Offer{Process: c.Process, From: v.Self.Name, Load: v.Self.standard(here + g.needed - needed), CPUs: v.Self.CPUs, Speed: v.Self.Speed, Ready: c.ReadyLast, Bytes: c.needs(home)}}
 	ask, waits := p.asksHome(v, c, home, now)
 	switch {
 	case waits:

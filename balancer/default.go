@@ -79,7 +79,7 @@ func (p Default) processors(v View, now time.Duration, rng *rand.Rand) Decision 
 	}
 	// Usually no process can gain, so check that before ranking the targets.
 	if here, best := v.Self.Capacity().Slowdown(n), emptiest(v); here <= best && len(v.Nodes) > 0 {
-		d.Why = fmt.Sprintf("no process would run faster elsewhere: slowdown %.2f here, %.2f on an idle node", here, best)
+		d.Why = fmt.Sprintf("no process would run faster elsewhere: slowdown %.2f here, %.2f on an idle node", v.Self.local(here), v.Self.local(best))
 		return d
 	}
 	targets, why := p.targets(recent(v), now, rng)
@@ -253,7 +253,7 @@ func (p Default) ask(ts []target, rng *rand.Rand) []target {
 // Place implements Placer.
 func (p Default) Place(v View, b Birth, told []Told, now time.Duration, rng *rand.Rand) Placement {
 	load := v.Self.Now + v.Self.Capacity().Of(1)
-	here, shared := v.Self.Capacity().Slowdown(load), v.Self.sharedGain(load)
+	here, shared := v.Self.local(v.Self.Capacity().Slowdown(load)), v.Self.sharedGain(load)
 	start := venture{cost: b.Charged, forced: b.Protection.forced(), life: b.Life, ready: b.Ready, stream: b.Stream, asked: b.Asked, bytes: b.Bytes - min(b.Files, b.Bytes), compared: b.Libraries}
 	if why := v.tooDear(start, load); why != "" {
 		return Placement{Done: true, Why: why}
@@ -265,7 +265,7 @@ func (p Default) Place(v View, b Birth, told []Told, now time.Duration, rng *ran
 		return max(b.Talk, waits) + p.CostFactor*v.surcharge(n.Link, b.Bytes-min(b.Files, b.Bytes)).Seconds()/max(b.Life, time.Millisecond).Seconds()/shared
 	}
 	for _, x := range told {
-		if there := x.Answer.rank() + toll(v.node(x.Node)); x.Answer.OK && there < best {
+		if there := v.Self.local(x.Answer.rank()) + toll(v.node(x.Node)); x.Answer.OK && there < best {
 			best, at = there, x.Node
 		}
 	}
@@ -275,16 +275,17 @@ func (p Default) Place(v View, b Birth, told []Told, now time.Duration, rng *ran
 	}
 	// Further offers could at best find a node with a free processor; free is the slowdown there.
 	free := math.Inf(1)
+	ifIdle := func(n Node) float64 { return v.Self.local(n.Capacity().Alone()) + toll(n) }
 	unprotected := ""
 	v.Nodes = slices.DeleteFunc(slices.Clone(v.Nodes), func(n Node) bool {
 		if why := b.Protection.bars(n, b.Life); why != "" {
 			unprotected = fmt.Sprintf("; it may not move to %s: %s", n.Name, why)
 			return true
 		}
-		return b.Barred[n.Name] != "" || n.Link != Link{} && n.Capacity().Alone()+toll(n) >= here
+		return b.Barred[n.Name] != "" || n.Link != Link{} && ifIdle(n) >= here
 	})
 	for _, n := range v.Nodes {
-		free = math.Min(free, n.Capacity().Alone()+toll(n))
+		free = math.Min(free, ifIdle(n))
 	}
 	settled := Placement{To: at, Done: true, Why: fmt.Sprintf("slowdown %.2f here, %.2f on the chosen node; saves %.2f s in an expected %.2f s of CPU time; a start elsewhere costs %.2f s",
 		here, best, saved(best).Seconds(), b.Life.Seconds(), b.Cost.Seconds())}
