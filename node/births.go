@@ -290,6 +290,14 @@ func (b *balance) began(p id.Process) {
 	b.begun[p] = time.Now()
 }
 
+// noteWaiting removes p from the current load, because it waits for its placement. The nursery may have seen it
+// compute a moment ago, and the policy adds the process that it places.
+func (b *balance) noteWaiting(p id.Process) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	b.fresh = slices.DeleteFunc(slices.Clone(b.fresh), func(x sampler.Process) bool { return b.processOf(x) == p })
+}
+
 // birthTime limits the search for a node for one new process.
 const birthTime = 5 * time.Second
 

@@ -47,6 +47,7 @@ func (cs *commands) Place(ctx context.Context, asker control.Asker, req api.Plac
 		return out, cs.locks.Lead(p, out.To)
 	}
 	cs.cluster.probeLinks(ctx, cs.balance.nodes())
+	cs.balance.noteWaiting(p)
 	v := cs.balance.view()
 	r := cs.rules.ForPlanned(p, req.Program, req.Args)
 	switch verdict := cs.permits.mayLeave(p, leave.Start, r, &v); {
