@@ -137,7 +137,7 @@ func isHomeOnly() bool {
 // onMove handles an incoming move: of a guest, or of a process that comes home.
 func (rc *reception) onMove(c transport.Conn) {
 	s := ferry.NewStream(rc.flow.moves(c))
-	defer s.Close()
+	defer s.Finish()
 	offer, err := ferry.ReadOffer(rc.env, s)
 	if errors.Is(err, ferry.ErrResumed) {
 		return

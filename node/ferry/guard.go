@@ -81,6 +81,7 @@ type guard struct {
 	arrived  atomic.Uint64         // their bytes
 	repairs  atomic.Uint32         // odd while the connection is being replaced
 	reason   atomic.Pointer[error] // why the stream was cut, or the other side's AbortError
+	settled  atomic.Bool           // a frame was sent after which the other end closes the connection
 
 	broken chan struct{} // closed when err is set
 	err    error         // the error that has ended reading
@@ -112,6 +113,27 @@ func (s *Stream) hurry(homing bool) {
 func (s *Stream) cut(why error) {
 	s.g.reason.CompareAndSwap(nil, &why)
 	s.line.Load().leave()
+}
+
+// Finish closes the target's end of a move. After its last word, it first waits until the source has closed the other end.
+// A Beat frame that reaches a closed socket resets the connection, and TCP would not repeat a word that the link has lost.
+func (s *Stream) Finish() {
+	defer s.Close()
+	if s.g == nil || !s.g.settled.Load() {
+		return
+	}
+	s.phase.CompareAndSwap(copying, ending)
+	late := time.After(homingSilence)
+	for {
+		select {
+		case f := <-s.g.frames:
+			Reuse(f.Payload)
+		case <-s.g.broken:
+			return
+		case <-late:
+			return
+		}
+	}
 }
 
 // ErrCalledOff is the error of a move whose command was interrupted.

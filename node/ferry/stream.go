@@ -98,6 +98,9 @@ func (s *Stream) newsLocked() []byte {
 // Send writes one frame.
 func (s *Stream) Send(t wire.Type, e id.Epoch, payload []byte) error {
 	if s.g != nil {
+		if t == wire.Running || t == wire.Abort || t == wire.Refuse {
+			s.g.settled.Store(true)
+		}
 		return s.sendKept(wire.Frame{Type: t, Epoch: e, Payload: slices.Clone(payload)})
 	}
 	s.mu.Lock()
