@@ -142,6 +142,20 @@ func TestOnlyDueCopiesBeginBesideAHomecoming(t *testing.T) {
 	}
 }
 
+// Beside a homecoming a copy is slow, although the link is full.
+func TestOneCopyRunsBesideAHomecoming(t *testing.T) {
+	for homecomings, want := range []bool{true, false} {
+		c := Copies{Homecomings: homecomings}
+		c.Ask(process(1), ForReader, time.Hour)
+		c.Ask(process(2), ForReader, time.Hour)
+		c.Grant(time.Hour)
+		c.Carried(process(1), 300*time.Millisecond, time.Hour+500*time.Millisecond)
+		if _, second := c.Grant(time.Hour + time.Second); second != want {
+			t.Errorf("with %d homecomings, a second copy begins: %v", homecomings, second)
+		}
+	}
+}
+
 // Otherwise the copies for a few logs would keep all further workers at home.
 func TestCopiesForOutputAreRelaxed(t *testing.T) {
 	for need, want := range map[Need]bool{ForCall: false, ForReader: true, ForFile: true} {

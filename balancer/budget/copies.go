@@ -38,7 +38,7 @@ type Copies struct {
 	// Evictions counts the guests that an owner is sending home. They have only seconds, so no copy begins beside them.
 	Evictions int
 	// Homecomings counts the guests that the balancer is bringing home. Such a move fails if it gets less of the link
-	// than its guest writes. So only a copy that is due by its Need begins beside it.
+	// than its guest writes. So only a copy that is due by its Need begins beside it, and only one at a time.
 	Homecomings int
 
 	waiting []request
@@ -104,7 +104,7 @@ func (c *Copies) Grant(now time.Duration) (guest id.Process, ok bool) {
 	switch {
 	case len(c.waiting) == 0, len(c.running) >= mostCopies, c.Evictions > 0:
 		return guest, false
-	case c.Homecomings > 0 && now < c.waiting[0].due:
+	case c.Homecomings > 0 && (now < c.waiting[0].due || len(c.running) > 0):
 		return guest, false
 	case len(c.running) > 0 && (now < c.granted+startTime || now < c.paid+credit):
 		return guest, false
