@@ -205,3 +205,24 @@ func TestDefaultKeepsBriefOnes(t *testing.T) {
 		}
 	}
 }
+
+// An idle home gets no process back that would make it send another one away for lack of memory.
+func TestNoPullIntoAShortage(t *testing.T) {
+	guest := old(101, time.Hour)
+	guest.Bytes, guest.Protection.On = 500<<20, true
+	for name, x := range map[string]struct {
+		freeMiB       uint64
+		onDisk, given bool
+	}{
+		"it has room":                    {4000, true, true},
+		"it fits, but leaves too little": {1800, true, false},
+		"its copy is in memory":          {1800, false, true},
+	} {
+		home := one("n1", 0, 0)
+		home.MemTotal, home.MemFree, home.CopiesOnDisk = 16000<<20, x.freeMiB<<20, x.onDisk
+		v := balancer.View{Self: one("n2", 3, 0), Nodes: []balancer.Node{home}, Processes: []balancer.Candidate{guest}, Costs: balancer.DefaultCosts()}
+		if _, no := balancer.NewDefault().Give(v, home, time.Hour, nil); (no == "") != x.given {
+			t.Errorf("%s: %q", name, no)
+		}
+	}
+}

@@ -305,6 +305,9 @@ func (m Mosix) judge(v View, c Candidate, t target, n float64, now time.Duration
 	if why := noRoom(t.Node, c.needs(t.Node)); why != "" {
 		return no("%s", why)
 	}
+	if needs := c.needs(t.Node); m.priced && needs >= usherLeast && crowds(t.Node, needs) { // it would send a process away again
+		return no("%s would be short of memory with %s more", t.Name, bytesText(needs))
+	}
 	// Loads that have reversed within some time are expected to reverse again within that time.
 	if ago, left := leftAgo(c, t.Name); left && m.priced && ago.Seconds()*g.value/(g.here+c.wait(v.Self)) <= m.CostFactor*cost.Seconds() {
 		return no("it left %s %.1f s ago, and in that time a return would not gain %.0f x %.2f s for its move", t.Name, ago.Seconds(), m.CostFactor, cost.Seconds())

@@ -73,6 +73,9 @@ func Lacks(n Node) uint64 {
 // Room returns the free bytes of node n that no arriving or growing process is about to take.
 func Room(n Node) uint64 { return n.MemFree - min(n.MemFree, n.claimed()) }
 
+// Surplus returns how many more bytes node n can use before it is short of memory.
+func Surplus(n Node) uint64 { return Room(n) - min(Room(n), short(n)) }
+
 func (n Node) claimed() uint64 {
 	return n.MemPromised + uint64(usherAhead.Seconds()*float64(n.MemFalls))
 }

@@ -37,6 +37,16 @@ func (b *balance) room() uint64 {
 	return b.agent.Room(now())
 }
 
+// surplus implements home.Options.Surplus.
+func (b *balance) surplus() uint64 {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	if b.agent == nil { // as in room
+		return 0
+	}
+	return balancer.Surplus(b.agent.Self("", now()))
+}
+
 // yieldToTakeovers reserves the memory for which takeovers wait, and cancels the arrivals of guests.
 func (b *balance) yieldToTakeovers() {
 	wanted := b.home.WantedMemory()

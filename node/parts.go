@@ -111,6 +111,7 @@ func (n *Node) newHome() *home.Home {
 		Price:        func(host id.Node, call time.Duration) { n.links.called(host, balancer.LinkOfCall(call).RoundTrip) },
 		Short:        n.balance.isShort,
 		Room:         n.balance.room,
+		Surplus:      n.balance.surplus,
 		Bandwidth:    n.links.own,
 		CopyDir:      filepath.Join(n.conf.StateDir, "copies"),
 		Kept:         n.balance.isKept,

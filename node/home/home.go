@@ -70,6 +70,7 @@ type Options struct {
 	LeaveParents bool           // see config.Config
 	Short        func() bool    // reports whether this node is short of memory
 	Room         func() uint64  // bytes of memory that takeovers may use
+	Surplus      func() uint64  // bytes by which copies may grow in memory
 	Bandwidth    func() float64 // of its link, in bytes per second; 0: not known
 	CopyDir      string         // has a directory for each copy that is on disk
 	// Protect returns what the configuration and the rules ask for a process.

@@ -75,7 +75,9 @@ func (a *away) reserveCopyLocked() error {
 	if _, onDisk := k.store.Bytes(); onDisk > 0 {
 		return nil
 	}
-	refusal := a.step(stay.CopyGrows{Need: a.need(a.growth(size))})
+	need := a.need(a.growth(size))
+	need.Free = a.h.Surplus() // a home that is short of memory would send its own processes away
+	refusal := a.step(stay.CopyGrows{Need: need})
 	if _, short := errors.AsType[*stay.Shortage](refusal); !short {
 		return nil
 	}
