@@ -33,6 +33,23 @@ func (r *runners) any() bool {
 	return slices.ContainsFunc(tids, r.runs)
 }
 
+// computed returns the CPU time of the threads of the last stop.
+func (r *runners) computed() (sum time.Duration) {
+	for _, tid := range r.last {
+		st, _ := procfs.Default.SchedStat(r.pid, tid) // zero if the thread has ended
+		sum += st.CPU
+	}
+	return sum
+}
+
+// await returns when the threads of the last stop have used the CPU time goal, or have all begun to wait, or at the time late.
+func (r *runners) await(goal time.Duration, late time.Time) {
+	const look = 250 * time.Microsecond
+	for r.computed() < goal && slices.ContainsFunc(r.last, r.runs) && time.Now().Before(late) {
+		kern.Nap(look)
+	}
+}
+
 // stop calls f for each thread that runs. It begins with those of the last call, because the process
 // writes on while the others are examined.
 func (r *runners) stop(f func(tid int) error) error {
@@ -75,6 +92,19 @@ func (m *source) stand(still bool) error {
 	return nil
 }
 
+// grantMoment lets a young process that stands still run, and returns when it has made some progress. The clock is
+// no measure of that, because its home is busy.
+func (m *source) grantMoment() error {
+	const moment = time.Millisecond // its caches are cold, and its first write to each page faults
+	young := m.runners[0]           // the balancer moves no families
+	goal := young.computed() + moment
+	if err := m.stand(false); err != nil {
+		return err
+	}
+	young.await(goal, time.Now().Add(m.plan.Budget/2))
+	return nil
+}
+
 // patiently calls f, which may take long, and must not use the tracer. Processes that stand still from the start of the
 // move run for a moment when their time is over, and for good if f takes much longer.
 func (m *source) patiently(f func() error) error {
@@ -88,12 +118,11 @@ func (m *source) patiently(f func() error) error {
 		if ended, err := await(done, max(longest-time.Since(m.stood), 0)); ended {
 			return err
 		}
-		err := m.stand(false)
+		err := m.grantMoment()
 		if err == nil && time.Since(began) > m.plan.Budget {
 			return <-done
 		}
 		if err == nil {
-			kern.Nap(200 * time.Microsecond)
 			err = m.stand(true)
 		}
 		if err != nil {

@@ -168,6 +168,9 @@ func (m *source) look(r migrator.Round) (time.Duration, error) {
 		return 0, m.tooSlow(r, fmt.Sprintf("it wrote %d KiB of its memory while %d KiB were sent", r.Written>>10, r.Bytes>>10))
 	}
 	m.insist(m.plan.Slowed())
+	if m.plan.Young && step == migrator.Copy && stood > 0 {
+		return wait, m.grantMoment()
+	}
 	return wait, m.stand(step == migrator.Stand)
 }
 
