@@ -247,7 +247,7 @@ func (b *balance) nodes() balancer.View {
 	b.noticeEndsLocked()
 	v := b.agent.View(closed, nodes, now())
 	v.MaxFreeze, v.Budget = time.Duration(b.conf.MaxFreeze), b.home.Use()
-	v.Self.CopiesOnDisk = b.home.HasCopiesOnDisk() // hosts see this node so when it asks them for a process
+	v.Self.CopiesOnDisk = b.home.HasCopiesOnDisk()   // hosts see this node so when it asks them for a process
 	for i := 0; upgrading && i < len(v.Nodes); i++ { // or the node of an older agent would seem to have only fast cores
 		v.Self.Cores, v.Nodes[i].Cores = load.Cores{}, load.Cores{}
 	}
