@@ -9,6 +9,7 @@ import (
 
 	"mosix/internal/kern"
 	"mosix/internal/procfs"
+	"mosix/internal/tenth"
 	"mosix/internal/tracer"
 	"mosix/internal/wire"
 )
@@ -33,21 +34,13 @@ func (r *runners) any() bool {
 	return slices.ContainsFunc(tids, r.runs)
 }
 
-// computed returns the CPU time of the threads of the last stop.
+// computed returns the CPU time of the threads of the last stop. While they run, it is up to a tick old.
 func (r *runners) computed() (sum time.Duration) {
 	for _, tid := range r.last {
 		st, _ := procfs.Default.SchedStat(r.pid, tid) // zero if the thread has ended
 		sum += st.CPU
 	}
 	return sum
-}
-
-// await returns when the threads of the last stop have used the CPU time goal, or have all begun to wait, or at the time late.
-func (r *runners) await(goal time.Duration, late time.Time) {
-	const look = 250 * time.Microsecond
-	for r.computed() < goal && slices.ContainsFunc(r.last, r.runs) && time.Now().Before(late) {
-		kern.Nap(look)
-	}
 }
 
 // stop calls f for each thread that runs. It begins with those of the last call, because the process
@@ -92,17 +85,24 @@ func (m *source) stand(still bool) error {
 	return nil
 }
 
-// grantMoment lets a young process that stands still run, and returns when it has made some progress. The clock is
-// no measure of that, because its home is busy.
+// grantMoment lets a young process that stands still make some progress, and stops it again. It may need several
+// tries, because its home is busy.
 func (m *source) grantMoment() error {
-	const moment = time.Millisecond // its caches are cold, and its first write to each page faults
-	young := m.runners[0]           // the balancer moves no families
-	goal := young.computed() + moment
-	if err := m.stand(false); err != nil {
-		return err
+	const moment = time.Millisecond / tenth.Divisor // its caches are cold, and its first write to each page faults
+	young := m.runners[0]                           // the balancer moves no families
+	goal, late := young.computed()+moment/2, time.Now().Add(m.plan.Budget/2)
+	for {
+		if err := m.stand(false); err != nil {
+			return err
+		}
+		kern.Nap(moment)
+		if err := m.stand(true); err != nil {
+			return err
+		}
+		if len(young.last) == 0 || young.computed() >= goal || time.Now().After(late) {
+			return nil
+		}
 	}
-	young.await(goal, time.Now().Add(m.plan.Budget/2))
-	return nil
 }
 
 // patiently calls f, which may take long, and must not use the tracer. Processes that stand still from the start of the
@@ -118,12 +118,11 @@ func (m *source) patiently(f func() error) error {
 		if ended, err := await(done, max(longest-time.Since(m.stood), 0)); ended {
 			return err
 		}
-		err := m.grantMoment()
-		if err == nil && time.Since(began) > m.plan.Budget {
+		var err error
+		if time.Since(began) <= m.plan.Budget {
+			err = m.grantMoment()
+		} else if err = m.stand(false); err == nil {
 			return <-done
-		}
-		if err == nil {
-			err = m.stand(true)
 		}
 		if err != nil {
 			m.s.cut(err) // an execve or exit of the process waits for the end of this tracer

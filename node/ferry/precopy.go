@@ -169,7 +169,9 @@ func (m *source) look(r migrator.Round) (time.Duration, error) {
 	}
 	m.insist(m.plan.Slowed())
 	if m.plan.Young && step == migrator.Copy && stood > 0 {
-		return wait, m.grantMoment()
+		if err := m.grantMoment(); err != nil {
+			return 0, err
+		}
 	}
 	return wait, m.stand(step == migrator.Stand)
 }
