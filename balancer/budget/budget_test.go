@@ -142,6 +142,32 @@ func TestOnlyDueCopiesBeginBesideAHomecoming(t *testing.T) {
 	}
 }
 
+func TestCopiesThatCanWaitLetYoungProcessesLeave(t *testing.T) {
+	for name, x := range map[string]struct {
+		need         Need
+		stream, wait time.Duration
+	}{
+		"a reader":          {ForReader, 20 * time.Second, 0},
+		"an unread file":    {ForFile, 20 * time.Second, 20*time.Second + streamPause},
+		"an endless stream": {ForFile, time.Hour, longestStream},
+	} {
+		var c Copies
+		c.Ask(process(1), x.need, time.Hour)
+		var waited time.Duration
+		for ; ; waited += time.Second {
+			if waited <= x.stream {
+				c.Young(time.Hour + waited)
+			}
+			if _, granted := c.Grant(time.Hour + waited); granted {
+				break
+			}
+		}
+		if waited != x.wait {
+			t.Errorf("%s: the copy waits for %v, want %v", name, waited, x.wait)
+		}
+	}
+}
+
 // Beside a homecoming a copy is slow, although the link is full.
 func TestOneCopyRunsBesideAHomecoming(t *testing.T) {
 	for homecomings, want := range []bool{true, false} {

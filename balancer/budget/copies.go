@@ -41,6 +41,7 @@ type Copies struct {
 	// than its guest writes. So only a copy that is due by its Need begins beside it, and only one at a time.
 	Homecomings int
 
+	young   stream
 	waiting []request
 	running map[id.Process]turn
 	paid    time.Duration // when all bytes so far will have kept within Share
@@ -94,6 +95,10 @@ func (c *Copies) End(guest id.Process) {
 	c.waiting = slices.DeleteFunc(c.waiting, func(x request) bool { return x.guest == guest })
 }
 
+// Young records that a process leaves at its start. Its move is mostly round trips, which a full link makes long.
+// So only a copy that is due by its Need begins during a stream of such moves.
+func (c *Copies) Young(now time.Duration) { c.young.add(now) }
+
 // Waiting returns the number of requests without a turn.
 func (c *Copies) Waiting() int { return len(c.waiting) }
 
@@ -105,6 +110,8 @@ func (c *Copies) Grant(now time.Duration) (guest id.Process, ok bool) {
 	case len(c.waiting) == 0, len(c.running) >= mostCopies, c.Evictions > 0:
 		return guest, false
 	case c.Homecomings > 0 && (now < c.waiting[0].due || len(c.running) > 0):
+		return guest, false
+	case c.young.goesFirst(now) && now < c.waiting[0].due:
 		return guest, false
 	case len(c.running) > 0 && (now < c.granted+startTime || now < c.paid+credit):
 		return guest, false

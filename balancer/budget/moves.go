@@ -13,8 +13,8 @@ const (
 	// the link than its process writes would never end.
 	smallMoves = 250 * time.Millisecond
 	mostMoves  = 8
-	// A move of more than largeMove waits until no young process has left for streamPause, but at most for longestStream.
-	largeMove, streamPause, longestStream = 2 * smallMoves, 6 * time.Second, time.Minute
+	// A move of more than largeMove waits for a stream of young processes.
+	largeMove = 2 * smallMoves
 )
 
 // Moves grants turns to the moves from a home. It keeps no queue: the policy chooses process and target when a
@@ -22,8 +22,7 @@ const (
 type Moves struct {
 	running map[id.Process]move
 	wanted  bool
-	// The present stream of young processes has begun to leave at the time first, and its last one at the time last.
-	first, last time.Duration
+	young   stream
 }
 
 type move struct{ size, began time.Duration }
@@ -60,23 +59,14 @@ func (m *Moves) overtakes(size, now time.Duration) bool {
 // yields reports whether a move of this size lets young processes go first. These would fill their memory while they
 // wait for it.
 func (m *Moves) yields(size, now time.Duration) bool {
-	return size > largeMove && m.streams(now) && now-m.first < longestStream
-}
-
-// streams reports whether a young process has just begun to leave.
-func (m *Moves) streams(now time.Duration) bool {
-	return m.last > 0 && now-m.last < streamPause
+	return size > largeMove && m.young.goesFirst(now)
 }
 
 // Young records that a process leaves at its start.
 func (m *Moves) Young(size, now time.Duration) {
-	if size > smallMoves {
-		return
+	if size <= smallMoves {
+		m.young.add(now)
 	}
-	if !m.streams(now) {
-		m.first = now
-	}
-	m.last = now
 }
 
 // Begin records the move of p.

@@ -148,6 +148,7 @@ func (o *office) start(d *desk, m balancer.Move) (x balancer.Attempt, ok bool) {
 		}
 		if m.Offer.Birth {
 			o.moves.Young(size, now)
+			o.copies.Young(now)
 		}
 		o.moves.Begin(w.id, size, now)
 	}

@@ -106,7 +106,7 @@ func needsShadow(e HomeEvent) bool {
 	switch e.(type) {
 	case Migrate, Recall, Reserve, Attach, AskLongLease, Offer: // orders always get an Answer
 		return false
-	case Cancel, Interrupt, Release, Park, Adopt, Regrown, TurnTick, Woke:
+	case Cancel, Interrupt, Release, Park, Adopt, Regrown, TurnTick, Woke, YoungLeaves:
 		return false
 	}
 	return true

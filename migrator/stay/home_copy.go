@@ -133,6 +133,14 @@ func (e CopyFrame) atHome(p *process) error {
 	return nil
 }
 
+// YoungLeaves says that the balancer sends a process away at its start. Copies that can wait do so for a while.
+type YoungLeaves struct{}
+
+func (YoungLeaves) atHome(p *process) error {
+	p.m.turns.Young(p.m.now)
+	return nil
+}
+
 // TurnTick follows WakeTurns. Neither names a process.
 type TurnTick struct{}
 

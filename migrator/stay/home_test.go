@@ -352,6 +352,14 @@ func TestUnreadOutputWaitsForAHomecomingOfTheBalancer(t *testing.T) {
 	s.saw("SendTurn")
 }
 
+func TestUnreadOutputWaitsForYoungProcesses(t *testing.T) {
+	s := atHome(t)
+	s.settle(protected, b)
+	s.on(a, YoungLeaves{}) // it has no shadow yet
+	s.on(b, WantTurn{Conn: 1, Need: budget.ForFile})
+	s.saw("WakeTurns")
+}
+
 func TestAdoptedTakeover(t *testing.T) {
 	s := atHome(t)
 	s.facts.Freezer = true

@@ -68,6 +68,9 @@ type journey struct {
 // Move moves a process of this home to o.To: away, home, or through home to another node.
 func (h *Home) Move(ctx context.Context, p id.Process, o Order) api.MigrateResult {
 	order, answer := h.newOrder()
+	if o.Young {
+		h.note(p, stay.YoungLeaves{})
+	}
 	h.note(p, stay.Migrate{Order: order, To: o.To, Patient: !o.Auto})
 	found := h.await(answer)
 	o.Alone = o.Alone || len(h.Anchors(p)) > 0
