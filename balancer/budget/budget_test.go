@@ -35,12 +35,12 @@ func TestMovesAtOnce(t *testing.T) {
 // crowd lets 96 guests ask for copies of one second without a pause, for 10 minutes. Each host can send the part
 // speed of home's link, and forced copies take the part forced. It returns the part that copies with turns have
 // used, and how many each guest has had.
-func crowd(speed, forced float64) (used float64, counts []int) {
+func crowd(need Need, speed, forced float64) (used float64, counts []int) {
 	const step, whole = 10 * time.Millisecond, 10 * time.Minute
 	var c Copies
 	counts = make([]int, 96)
 	for i := range counts {
-		c.Ask(process(i), ForFile, 0)
+		c.Ask(process(i), need, 0)
 	}
 	left := map[id.Process]time.Duration{}
 	for now := step; now < whole; now += step {
@@ -57,7 +57,7 @@ func crowd(speed, forced float64) (used float64, counts []int) {
 				delete(left, guest)
 				counts[guest.PID]++
 				c.End(guest)
-				c.Ask(guest, ForFile, now)
+				c.Ask(guest, need, now)
 			}
 		}
 	}
@@ -65,13 +65,17 @@ func crowd(speed, forced float64) (used float64, counts []int) {
 }
 
 func TestCopiesShareTheLink(t *testing.T) {
-	for name, x := range map[string]struct{ speed, forced, least, most float64 }{
-		"fast hosts":                  {1, 0, 0.78, 0.81},
-		"slow hosts":                  {0.3, 0, 0.6, 0.81},
-		"beside forced copies":        {1, 0.3, 0.48, 0.51},
-		"forced copies fill the link": {1, 1, 0.2, 0.3},
+	for name, x := range map[string]struct {
+		need                       Need
+		speed, forced, least, most float64
+	}{
+		"fast hosts":                  {ForFile, 1, 0, 0.78, 0.81},
+		"slow hosts with readers":     {ForReader, 0.3, 0, 0.6, 0.81},
+		"slow hosts without readers":  {ForFile, 0.3, 0, 0.4, 0.81},
+		"beside forced copies":        {ForFile, 1, 0.3, 0.48, 0.51},
+		"forced copies fill the link": {ForFile, 1, 1, 0.2, 0.3},
 	} {
-		used, counts := crowd(x.speed, x.forced)
+		used, counts := crowd(x.need, x.speed, x.forced)
 		if used < x.least || used > x.most || slices.Max(counts) > slices.Min(counts)+1 {
 			t.Errorf("%s: they use %.2f of the link, and get %d to %d copies each", name, used, slices.Min(counts), slices.Max(counts))
 		}
@@ -164,6 +168,27 @@ func TestCopiesThatCanWaitLetYoungProcessesLeave(t *testing.T) {
 		}
 		if waited != x.wait {
 			t.Errorf("%s: the copy waits for %v, want %v", name, waited, x.wait)
+		}
+	}
+}
+
+func TestCopyThatCanWaitBeginsOnlyBesideATrickle(t *testing.T) {
+	for name, x := range map[string]struct {
+		need    Need
+		carried time.Duration // by the first copy, in a second
+		begins  bool
+	}{
+		"a reader":           {ForReader, 500 * time.Millisecond, true},
+		"an unread file":     {ForFile, 500 * time.Millisecond, false},
+		"beside a slow host": {ForFile, 100 * time.Millisecond, true},
+	} {
+		var c Copies
+		c.Ask(process(1), x.need, time.Hour)
+		c.Ask(process(2), x.need, time.Hour)
+		c.Grant(time.Hour)
+		c.Carried(process(1), x.carried, time.Hour+500*time.Millisecond)
+		if _, begins := c.Grant(time.Hour + time.Second); begins != x.begins {
+			t.Errorf("%s: the second copy begins: %v", name, begins)
 		}
 	}
 }

@@ -47,6 +47,7 @@ type Copies struct {
 	paid    time.Duration // when all bytes so far will have kept within Share
 	granted time.Duration // the time of the last grant
 	active  time.Duration // the same, or that of the last bytes in a turn
+	carried time.Duration // in all turns since the last grant
 	served  Need          // by the last grant
 }
 
@@ -85,6 +86,7 @@ func (c *Copies) Carried(guest id.Process, size, now time.Duration) (relaxed boo
 	t, runs := c.running[guest]
 	if runs {
 		c.running[guest], c.active = turn{t.need, now}, now
+		c.carried += size
 	}
 	return runs && t.need != ForCall
 }
@@ -115,6 +117,8 @@ func (c *Copies) Grant(now time.Duration) (guest id.Process, ok bool) {
 		return guest, false
 	case len(c.running) > 0 && (now < c.granted+startTime || now < c.paid+credit):
 		return guest, false
+	case len(c.running) > 0 && c.waiting[0].need > ForReader && !c.trickles(now):
+		return guest, false
 	case now < c.paid && now < c.active+longestRest:
 		return guest, false
 	}
@@ -123,8 +127,17 @@ func (c *Copies) Grant(now time.Duration) (guest id.Process, ok bool) {
 	}
 	next := c.takeNext()
 	c.running[next.guest] = turn{next.need, now}
-	c.granted, c.active = now, now
+	c.granted, c.active, c.carried = now, now, 0
 	return next.guest, true
+}
+
+// trickles reports whether the running copies have been slow for long, and not only in a moment. If two become fast
+// together, they overflow the queue of the switch, and signs of life are lost for seconds. That is no price to pay
+// for a copy that no process waits for.
+func (c *Copies) trickles(now time.Duration) bool {
+	const proof, share = time.Second, 3
+	span := now - c.granted
+	return span >= proof && c.carried < span/share
 }
 
 // takeNext removes the request that is served next. Calls and readers alternate, because each can fill the link for ever.

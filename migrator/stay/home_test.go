@@ -354,9 +354,9 @@ func TestUnreadOutputWaitsForAHomecomingOfTheBalancer(t *testing.T) {
 
 func TestUnreadOutputWaitsForYoungProcesses(t *testing.T) {
 	s := atHome(t)
-	s.settle(protected, b)
-	s.on(a, YoungLeaves{}) // it has no shadow yet
-	s.on(b, WantTurn{Conn: 1, Need: budget.ForFile})
+	s.settle(protected, a, b)
+	s.on(id.Process{Home: a.Home, PID: 999}, YoungLeaves{}) // it has no shadow yet
+	s.on(b, WantTurn{Conn: 2, Need: budget.ForFile})
 	s.saw("WakeTurns")
 }
 
