@@ -106,7 +106,7 @@ func (f *files) refuseMissing(path string, err error) {
 
 func (f *files) refuseChanged(path, how string) {
 	if !f.Force {
-		f.refuse(fileChanged, "%s %s; %s.", path, how, f.remedy("--force continues with the file as it is"))
+		f.refuse(fileChanged, "%s %s; %s.", path, how, f.remedy("--force DIR continues with the file as it is"))
 	}
 }
 

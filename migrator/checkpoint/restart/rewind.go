@@ -62,7 +62,7 @@ func (f *files) stopped() bool { return f.record.Stopped == f.r.Version || f.Reh
 // plan notes a change, and refuses it if that would take the bytes of another program.
 func (f *files) plan(r rewind, stranger string) {
 	if stranger != "" && !f.Force {
-		f.refuse(fileInUse, "%s has changed since the checkpoint, and %s; %s.", r.path, stranger, f.remedy("--force puts it back, and keeps what it replaces"))
+		f.refuse(fileInUse, "%s has changed since the checkpoint, and %s; %s.", r.path, stranger, f.remedy("--force DIR puts it back, and keeps what it replaces"))
 	}
 	if !slices.ContainsFunc(f.rewinds, func(o rewind) bool { return o.path == r.path }) {
 		f.rewinds = append(f.rewinds, r)
@@ -90,9 +90,9 @@ func (f *files) refuseRival(x *checkpoint.File, fd int) {
 	pid, answer := rivalOf(fd)
 	other := checkpoint.InstanceOf(pid)
 	if answer == sharers.Unknown {
-		f.refuse(fileInUse, "The search for other writers of %s has failed; %s.", f.path(x.Path), f.remedy("--force accepts that"))
+		f.refuse(fileInUse, "The search for other writers of %s has failed; %s.", f.path(x.Path), f.remedy("--force DIR accepts that"))
 	} else if other.Boot == f.r.Processes[0].Origin.Boot && int64(other.Start)*tick <= f.r.Boottime {
-		f.refuse(fileInUse, "Process %d still writes %s too, and the two would overwrite each other; %s.", other.PID, f.path(x.Path), f.remedy("--force accepts that"))
+		f.refuse(fileInUse, "Process %d still writes %s too, and the two would overwrite each other; %s.", other.PID, f.path(x.Path), f.remedy("--force DIR accepts that"))
 	}
 }
 
