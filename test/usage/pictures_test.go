@@ -55,7 +55,7 @@ func takePictures(t *testing.T) {
 	time.Sleep(50 * time.Second)
 	if *pictures != "" {
 		top := u.terminal("mosixctl top")
-		top.press("", `(?s)n2 +■.*n3 +■.*@n1 +user1 +n[23] +away.*q quit`)
+		top.press("", `(?s)n2 +■.*n3 +■.*@n1 +user1 +n[23] +away +\d.*q quit`) // %CPU needs a second look
 		screen := top.html()
 		top.quit("q")
 		b.resize(1280, 760)
