@@ -9,6 +9,9 @@ import (
 	"strings"
 	"time"
 
+	"mosix/internal/abi"
+	"mosix/internal/keeper"
+	"mosix/internal/kern"
 	"mosix/internal/procfs"
 	"mosix/internal/region"
 	"mosix/internal/stub"
@@ -50,6 +53,7 @@ func (a *adopter) adopt() error {
 			continue
 		}
 		if g == nil {
+			a.endUnfinishedKeeper(pid)
 			continue
 		}
 		// The state in a region does not tell the role: a user can write anything into the region of
@@ -78,6 +82,24 @@ func (a *adopter) adopt() error {
 	a.host.SweepCgroups()
 	a.home.SweepCopies()
 	return nil
+}
+
+// endUnfinishedKeeper kills process pid, which has no region, if it is a keeper without guests. An agent
+// leaves such a keeper if it dies before it has set PTRACE_O_EXITKILL.
+func (a *adopter) endUnfinishedKeeper(pid int) {
+	exe, err := procfs.Default.Link(pid, "exe")
+	if err != nil || exe != keeper.Exe {
+		return
+	}
+	if procfs.Default.Role(pid) != procfs.Keeper || isOwnChild(pid) {
+		return
+	}
+	guests, err := procfs.Default.Children(pid, pid)
+	if err != nil || len(guests) > 0 {
+		return
+	}
+	a.log.Info("ending a keeper that an earlier agent has started but not set up", "pid", pid)
+	_ = kern.Kill(pid, abi.SIGKILL) // an error means that it has ended
 }
 
 // adoptNative takes charge of a process whose home is this node.

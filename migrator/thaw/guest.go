@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"mosix/internal/abi"
+	"mosix/internal/fault"
 	"mosix/internal/id"
 	"mosix/internal/image"
 	"mosix/internal/keeper"
@@ -108,6 +109,9 @@ func (n *Den) add(plan Plan) *Guest {
 	return g
 }
 
+// BeforeSeize is the fault point at which a new keeper would outlive its agent, but has no region.
+var BeforeSeize = fault.Register("keeper-before-seize")
+
 // startKeeper starts the keeper of the family.
 func (g *Guest) startKeeper(code *stub.Code) error {
 	uid := newIDs()
@@ -119,6 +123,9 @@ func (g *Guest) startKeeper(code *stub.Code) error {
 		return err
 	}
 	if err := g.enterCgroups(); err != nil {
+		return err
+	}
+	if err := BeforeSeize.Hit(); err != nil {
 		return err
 	}
 	if g.Keeper, err = tracer.OpenGuest(g.proc.Pid, code); err != nil {
