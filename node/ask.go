@@ -149,7 +149,7 @@ func (b *balance) passOn(ctx context.Context, m balancer.Move) string {
 		if m.Offer.Relief {
 			cause = api.CauseOwner // as for a limit on the memory of guests
 		}
-		if err := t.GoHome(ctx, cause, m.Must); err != nil {
+		if err := t.Dismiss(ctx, cause, m.Reason, m.Must); err != nil {
 			b.log.Warn("cannot send a guest home", "process", m.Process, "err", err)
 			return api.ResultFailed
 		}

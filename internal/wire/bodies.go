@@ -44,6 +44,7 @@ type (
 		Limit     Limit     `wire:"optional"`
 		Call      string    `wire:"optional"` // the system call for which a guest comes home
 		Processor Processor `wire:"optional"`
+		Reason    string    `wire:"optional"` // why the host's balancer sends a guest home
 	}
 	// Processor says how a guest is kept from noticing the target's processor.
 	Processor struct {

@@ -54,7 +54,7 @@ import (
 //	21  2026-12  Offer has Processor
 //	22  2026-12  the checksums of files are BLAKE3 (samefile.HashFor)
 //	23  2027-01  AskTurn, Turn, Patch, AskDrop, MayDrop, Delivered; WantCopy can be urgent,
-//	   or wait; a burst can be read-only
+//	   or wait; a burst can be read-only; Offer has Reason
 const (
 	MinVersion = 6
 	MaxVersion = 23

@@ -62,14 +62,16 @@ func Cause(m api.Move) string {
 	return "of " + m.Cause
 }
 
-// purpose returns why the balancer moves a process. reason is a balancer.Move.Reason; home does not
-// learn it if a host's balancer sends a guest home.
+// purpose returns why the balancer moves a process. reason is a balancer.Move.Reason; an older host
+// does not tell it when it sends a guest home.
 func purpose(reason string, homeward bool) string {
 	switch {
 	case strings.HasPrefix(reason, "memory "):
 		return "memory was short where it ran"
 	case strings.Contains(reason, "for its home"), strings.Contains(reason, "link to its home"):
 		return "its system calls waited too long for home"
+	case strings.HasPrefix(reason, "it costs its home "):
+		return "its calls and copies cost home more CPU time than it computed"
 	case homeward:
 		return "the balancer expected it to run better at home"
 	}

@@ -77,6 +77,12 @@ func (a *away) callOf(o ferry.Offer) string {
 	return o.Call[:min(len(o.Call), most)]
 }
 
+// reasonOf returns api.Move.Reason for a homecoming.
+func reasonOf(o ferry.Offer) string {
+	const most = 300 // a host may send any text
+	return o.Reason[:min(len(o.Reason), most)]
+}
+
 // Watcher learns what the processes of a Home do. Its methods must not call the Home.
 type Watcher interface {
 	// Left and Returned enclose each stay on a host.

@@ -143,7 +143,7 @@ func (a *away) land(e ferry.ImageArrived, partial bool) error {
 func (a *away) recordHomecoming(offer ferry.Offer, move *ferry.Passage, member int) bool {
 	h, r := a.h, a.r
 	stats := move.Stats
-	m := api.Move{PID: r.id.PID, Home: h.Node, From: a.where, To: h.Node, Cause: offer.Cause, Call: a.callOf(offer), Strategy: stats.Strategy, Epoch: offer.Epoch,
+	m := api.Move{PID: r.id.PID, Home: h.Node, From: a.where, To: h.Node, Cause: offer.Cause, Call: a.callOf(offer), Reason: reasonOf(offer), Strategy: stats.Strategy, Epoch: offer.Epoch,
 		FreezeMS: api.Milliseconds(stats.Freeze), TotalMS: api.Milliseconds(stats.Total), Bytes: stats.Bytes, Rounds: stats.Rounds, Result: api.ResultFailed}
 	switch {
 	case move.Image == nil:

@@ -24,6 +24,13 @@ func (t *Tenant) GoHome(ctx context.Context, cause string, must bool) error {
 	return t.order(ctx, stay.GoHome{Effort: stay.Once, Cause: cause, Optional: !must})
 }
 
+// Dismiss is GoHome for a decision of this node's balancer. Home learns the reason.
+func (t *Tenant) Dismiss(ctx context.Context, cause, reason string, must bool) error {
+	t.reason.Store(&reason)
+	defer t.reason.Store(nil)
+	return t.GoHome(ctx, cause, must)
+}
+
 // RetrySendHome is like GoHome, for a guest that another command may already be moving home. It
 // waits for up to 20 s, in case that move fails.
 func (t *Tenant) RetrySendHome(ctx context.Context, cause string) error {
@@ -156,6 +163,10 @@ func (t *Tenant) offer(m homecoming) ferry.Offer {
 	call := t.wants.Load()
 	if call != nil && m.Cause == api.CauseComeHome {
 		offer.Call = *call
+	}
+	reason := t.reason.Load()
+	if reason != nil && m.Cause == api.CauseBalancer {
+		offer.Reason = *reason
 	}
 	for _, x := range m.family {
 		offer.Epoch = max(offer.Epoch, x.Guest.Epoch+1)

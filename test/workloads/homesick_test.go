@@ -1,6 +1,7 @@
 package workloads
 
 import (
+	"regexp"
 	"strconv"
 	"strings"
 	"testing"
@@ -66,6 +67,11 @@ func TestHomesick(t *testing.T) {
 		return strings.Contains(out, "away it waited for home")
 	}); !ok {
 		t.Errorf("mosixctl why-not gives another reason: %q\n%s", out, c.Says(talker))
+	}
+	// The host has decided, and home knows why.
+	out, _ = c.Shell("n1", cluster.User1, "mosixctl explain "+strconv.Itoa(talker))
+	if !regexp.MustCompile(`came home from n2, because its (system calls waited|calls and copies cost)`).MatchString(out) {
+		t.Errorf("mosixctl explain does not say why the guest came home:\n%s", out)
 	}
 	var other int
 	for range 2 {
