@@ -52,13 +52,13 @@ func StartCore(t testing.TB, o lab.Options) *Cluster {
 			t.Error(err)
 		}
 	})
-	if err := c.Record(); err != nil {
-		t.Fatal(err)
+	if _, ok := t.(*testing.B); ok { // it measures agents as users have them, which record nothing
+		err = c.AddSleepers("n1")
+	} else {
+		err = c.Record()
 	}
-	if _, ok := t.(*testing.B); ok {
-		if err := c.AddSleepers("n1"); err != nil {
-			t.Fatal(err)
-		}
+	if err != nil {
+		t.Fatal(err)
 	}
 	return c
 }
