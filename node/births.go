@@ -14,6 +14,7 @@ import (
 
 	"mosix/balancer"
 	"mosix/balancer/agent"
+	"mosix/balancer/budget"
 	"mosix/balancer/leave"
 	"mosix/internal/id"
 	"mosix/internal/kern"
@@ -63,20 +64,22 @@ func (s *births) endsSoon(p id.Process, within time.Duration) (why string) {
 
 // kindOf names the processes that are expected to cost what p costs: those of its kind in its job, or in a queue.
 // Another job may run a very different script with the same interpreter.
-func (s *births) kindOf(p id.Process) (kind string) {
+func (s *births) kindOf(p id.Process) (kind budget.Kind) {
 	s.with(func(k *agent.Births) {
 		if k != nil { // a new agent adopts its guests first
 			kind = k.KindOf(p)
 		}
 	})
 	st, err := procfs.Default.Stat(int(p.PID))
-	if kind == "" || err != nil {
-		return ""
+	if kind.Name == "" || err != nil {
+		return budget.Kind{}
 	}
-	if st.Group == st.PID && strings.HasSuffix(kind, " mosixctl") { // a queue gives each job a process group
-		return fmt.Sprint(kind, " ", st.PPID)
+	job := st.Group
+	if st.Group == st.PID && strings.HasSuffix(kind.Name, " mosixctl") { // a queue gives each job a process group
+		job = st.PPID
 	}
-	return fmt.Sprint(kind, " ", st.Group)
+	kind.Name = fmt.Sprint(kind.Name, " ", job)
+	return kind
 }
 
 // machine implements agent.Machine by /proc.

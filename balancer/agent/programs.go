@@ -8,6 +8,7 @@ import (
 	"slices"
 	"time"
 
+	"mosix/balancer/budget"
 	"mosix/balancer/load"
 	"mosix/internal/id"
 )
@@ -77,6 +78,7 @@ const (
 	enoughEnds   = 3  // ended processes needed before the average is used
 	recentEnds   = 20 // approximate window of the moving average, in processes
 	saveEvery    = time.Minute
+	grownAfter   = time.Second // CPU time; see budget.Kind.Grown
 )
 
 // NewBirths returns the Births of the node home. saved is a result of Save; if it is damaged, the
@@ -204,12 +206,14 @@ func (s *Births) RecordPlacement(p id.Process, word string) {
 	}
 }
 
-// KindOf returns the kind of a process, or "" if it is not known.
-func (s *Births) KindOf(p id.Process) string {
-	if l := s.running[p]; l != nil {
-		return l.kind
+// KindOf returns the kind of a process. It has no name if the process is not known.
+func (s *Births) KindOf(p id.Process) budget.Kind {
+	l := s.running[p]
+	if l == nil {
+		return budget.Kind{}
 	}
-	return ""
+	// One that has been a guest is judged with all others, because its own stay is in their bill.
+	return budget.Kind{Name: l.kind, Grown: l.cpu-l.before >= grownAfter && !l.guest}
 }
 
 // PlacementOf returns the last text of RecordPlacement for a process, or "".

@@ -43,6 +43,24 @@ func TestTalkOfKind(t *testing.T) {
 	}
 }
 
+// TestKindOf: a process is grown after a second in its present program, unless it has been a guest.
+func TestKindOf(t *testing.T) {
+	p := id.Process{Home: "n1", PID: 1}
+	for l, grown := range map[life]bool{
+		{cpu: grownAfter / 2}:                      false,
+		{cpu: grownAfter}:                          true,
+		{cpu: grownAfter, before: time.Second / 2}: false,
+		{cpu: grownAfter, guest: true}:             false,
+	} {
+		s := NewBirths("n1", nil, noon)
+		l.kind = "cc1 < gcc"
+		s.running[p] = &l
+		if got := s.KindOf(p); got.Name != l.kind || got.Grown != grown {
+			t.Errorf("%+v: got %+v", l, got)
+		}
+	}
+}
+
 // TestIsBrief: a process is brief while short ones of its kind keep ending, and it is like them.
 func TestIsBrief(t *testing.T) {
 	p := id.Process{Home: "n1", PID: 1}

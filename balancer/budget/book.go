@@ -52,10 +52,18 @@ const (
 	leastScale, mostScale = 0.2, 3.0
 )
 
+// Kind names the processes that are expected to cost the same.
+type Kind struct {
+	Name string // "": the process is like no other
+	// Grown selects those that had their start behind them when they first left. A compiler's start is mainly calls, and
+	// says nothing about the rest of its life.
+	Grown bool
+}
+
 // Book charges each guest of a home what it costs there.
 type Book struct {
 	guests map[id.Process]*account
-	kinds  map[string]*bill
+	kinds  map[Kind]*bill
 
 	period        Events  // since the last Close
 	sent, worked  float64 // in that time: bytes of moves from home, and CPU seconds of guests
@@ -66,7 +74,7 @@ type Book struct {
 }
 
 type account struct {
-	kind     string
+	kind     Kind
 	open     Events // since its last report of work
 	moves    Events
 	bill     bill
@@ -92,10 +100,10 @@ func (b *bill) add(e Events, work, now, halfLife time.Duration) {
 	*b = bill{kept*b.work + work.Seconds(), kept*b.price + e.Burden(), kept*b.copies + copies.Burden(), kept*b.in + e.In, kept*b.out + e.Out, now}
 }
 
-// Open begins the account of a process that leaves. What it costs also counts for its kind, unless that is "".
-func (b *Book) Open(p id.Process, kind string, now time.Duration) {
+// Open begins the account of a process that leaves. What it costs also counts for its kind.
+func (b *Book) Open(p id.Process, kind Kind, now time.Duration) {
 	if b.guests == nil {
-		b.guests, b.kinds = map[id.Process]*account{}, map[string]*bill{}
+		b.guests, b.kinds = map[id.Process]*account{}, map[Kind]*bill{}
 	}
 	b.guests[p] = &account{kind: kind, computed: now}
 }
@@ -145,9 +153,13 @@ func (b *Book) End(p id.Process, ownDoing bool, now time.Duration) {
 	delete(b.guests, p)
 }
 
-func (b *Book) billKind(kind string, e Events, work, now time.Duration) {
-	if kind == "" {
+// billKind adds to the bill of a kind. The bill of all with its name includes the grown ones.
+func (b *Book) billKind(kind Kind, e Events, work, now time.Duration) {
+	if kind.Name == "" {
 		return
+	}
+	if kind.Grown {
+		b.billKind(Kind{Name: kind.Name}, e, work, now)
 	}
 	if b.kinds[kind] == nil {
 		b.kinds[kind] = &bill{}
@@ -176,7 +188,7 @@ func (b *Book) Close(agent time.Duration, bandwidth float64, now time.Duration) 
 			b.use.Busy++
 		}
 	}
-	maps.DeleteFunc(b.kinds, func(_ string, x *bill) bool { return now-x.at > 20*kindHalfLife })
+	maps.DeleteFunc(b.kinds, func(_ Kind, x *bill) bool { return now-x.at > 20*kindHalfLife })
 	b.period, b.sent, b.worked, b.closed = Events{}, 0, 0, now
 }
 
@@ -213,7 +225,7 @@ func (b *Book) CostOf(p id.Process) Cost {
 
 // CostOfKind returns what the guests of a kind have cost. It falls to nothing within minutes after the last one, so
 // the kind gets a new trial.
-func (b *Book) CostOfKind(kind string, now time.Duration) Cost {
+func (b *Book) CostOfKind(kind Kind, now time.Duration) Cost {
 	if b.kinds[kind] == nil {
 		return Cost{}
 	}

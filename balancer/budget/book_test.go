@@ -14,8 +14,8 @@ var first, second = id.Process{PID: 1}, id.Process{PID: 2}
 // The agent needs factor times the list price.
 func serve(e Events, factor float64) *Book {
 	b := &Book{}
-	b.Open(first, "dear", 0)
-	b.Open(second, "quiet", 0)
+	b.Open(first, Kind{Name: "dear"}, 0)
+	b.Open(second, Kind{Name: "quiet"}, 0)
 	for now := time.Second; now <= time.Minute; now += time.Second {
 		b.Charge(first, e)
 		b.Worked(first, time.Second, 0, time.Second, now)
@@ -47,9 +47,25 @@ func TestOnlyWhatCannotWaitMakesTheLinkShort(t *testing.T) {
 func TestKindGetsANewTrial(t *testing.T) {
 	b := serve(Events{Calls: 10000}, 1)
 	b.End(first, true, time.Minute)
-	soon, later := b.CostOfKind("dear", 2*time.Minute), b.CostOfKind("dear", 10*time.Minute)
+	soon, later := b.CostOfKind(Kind{Name: "dear"}, 2*time.Minute), b.CostOfKind(Kind{Name: "dear"}, 10*time.Minute)
 	if soon.CPU < 2 || later.CPU > 0.1 {
 		t.Errorf("the kind costs %.2f after a minute, and %.2f after nine", soon.CPU, later.CPU)
+	}
+}
+
+// TestDearStartsDoNotHoldGrownProcesses: but the grown ones count for their whole kind, and for each other.
+func TestDearStartsDoNotHoldGrownProcesses(t *testing.T) {
+	all, grown := Kind{Name: "cc1plus"}, Kind{Name: "cc1plus", Grown: true}
+	for _, left := range []Kind{all, grown} {
+		var b Book
+		b.Close(0, 100e6, time.Second)
+		b.Open(first, left, time.Second)
+		b.Charge(first, Events{Calls: 10000})
+		b.Worked(first, time.Second, 0, time.Second, 2*time.Second)
+		ofAll, ofGrown := b.CostOfKind(all, 2*time.Second), b.CostOfKind(grown, 2*time.Second)
+		if ofAll.CPU < 1 || (ofGrown.CPU > 1) != left.Grown {
+			t.Errorf("after a dear guest of %+v, all cost %.2f, and the grown ones %.2f", left, ofAll.CPU, ofGrown.CPU)
+		}
 	}
 }
 
@@ -57,11 +73,11 @@ func TestMovesCountAtTheEndOfAStay(t *testing.T) {
 	for _, ownDoing := range []bool{true, false} {
 		var b Book
 		b.Close(0, 100e6, time.Second)
-		b.Open(first, "cc", time.Second)
+		b.Open(first, Kind{Name: "cc"}, time.Second)
 		b.Moved(first, 100e6, false)
-		during := b.CostOfKind("cc", time.Second)
+		during := b.CostOfKind(Kind{Name: "cc"}, time.Second)
 		b.End(first, ownDoing, time.Second)
-		after := b.CostOfKind("cc", time.Second)
+		after := b.CostOfKind(Kind{Name: "cc"}, time.Second)
 		if during.CPU != 0 || (after.CPU > 1) != ownDoing {
 			t.Errorf("own doing %v: %v during the stay, %v after it", ownDoing, during, after)
 		}
@@ -97,8 +113,8 @@ func TestYoungProcessesGoFirst(t *testing.T) {
 
 func TestSystemTimeEarnsLess(t *testing.T) {
 	b := &Book{}
-	b.Open(first, "", 0)
-	b.Open(second, "", 0)
+	b.Open(first, Kind{}, 0)
+	b.Open(second, Kind{}, 0)
 	b.Charge(first, Events{Copies: 100})
 	b.Charge(second, Events{Copies: 100})
 	b.Worked(first, time.Minute, 0, time.Minute, time.Minute)
@@ -115,11 +131,11 @@ func TestOneUselessStayDoesNotCondemnItsKind(t *testing.T) {
 	b.Close(0, 0, time.Second)
 	var costs []float64
 	for range 4 {
-		b.Open(first, "python3", time.Second)
+		b.Open(first, Kind{Name: "python3"}, time.Second)
 		b.Moved(first, 2e6, false)
 		b.Moved(first, 1e5, true)
 		b.End(first, true, time.Second)
-		costs = append(costs, b.CostOfKind("python3", time.Second).CPU)
+		costs = append(costs, b.CostOfKind(Kind{Name: "python3"}, time.Second).CPU)
 	}
 	if costs[0] > 0.5 || costs[3] < 1 {
 		t.Errorf("after each useless stay the kind costs %.2f", costs)

@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"mosix/balancer/budget"
 	"mosix/gossip/peer"
 	"mosix/internal/id"
 	"mosix/internal/region"
@@ -20,7 +21,7 @@ import (
 
 // testHome returns a Home on node n1 that knows of no other nodes.
 func testHome() *Home {
-	return New(Options{Env: &ferry.Env{Node: "n1", Log: slog.New(slog.DiscardHandler), Lease: time.Minute, MoveLease: time.Second}, Context: context.Background(), Watcher: unwatched{}, Kind: func(id.Process) string { return "" },
+	return New(Options{Env: &ferry.Env{Node: "n1", Log: slog.New(slog.DiscardHandler), Lease: time.Minute, MoveLease: time.Second}, Context: context.Background(), Watcher: unwatched{}, Kind: func(id.Process) budget.Kind { return budget.Kind{} },
 		Member: func(id.Node) peer.State { return peer.Alive }, Spawn: func(f func()) { go f() }, Event: func(api.Event) {}, Price: func(id.Node, time.Duration) {}})
 }
 

@@ -34,6 +34,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"mosix/balancer/budget"
 	"mosix/gossip/peer"
 	"mosix/homeproxy/shadow"
 	"mosix/internal/cgroup"
@@ -75,7 +76,7 @@ type Options struct {
 	CopyDir      string         // has a directory for each copy that is on disk
 	// Protect returns what the configuration and the rules ask for a process.
 	Protect func(id.Process) config.Protect
-	Kind    func(id.Process) string // names the processes that share a bill; "": none
+	Kind    func(id.Process) budget.Kind // names the processes that share a bill
 
 	// Functions about other nodes:
 	Member   func(id.Node) peer.State                                 // "": unknown node
