@@ -101,17 +101,19 @@ func (b *bench) prepare(ctx context.Context, j job, dir string) error {
 	})
 }
 
-// alone runs j on one node without an agent.
+// alone runs j on one desktop without an agent. The idle processes and the pause are those of spread, so that
+// they do not count as a cost of mosix.
 func (b *bench) alone(ctx context.Context, j job, dir string, l layout) (o outcome, err error) {
 	saved := filepath.Join(dir, fmt.Sprintf("alone-%g.json", l.cpus))
 	if text, err := os.ReadFile(saved); err == nil && b.reuse {
 		err = json.Unmarshal(text, &o)
 		return o, err
 	}
-	err = b.inLab(ctx, j, lab.Up, l.sized(lab.Options{Nodes: 1, NoAgents: true}), func(s site) (err error) {
-		if err := errors.Join(s.unpack(dir), s.pin(l)); err != nil {
+	err = b.inLab(ctx, j, cluster.Desktops, l.sized(lab.Options{Nodes: 1, NoAgents: true}), func(s site) (err error) {
+		if err := errors.Join(s.unpack(dir), s.pin(l), s.AddSleepers("n1")); err != nil {
 			return err
 		}
+		time.Sleep(settle)
 		var screen []byte
 		ceiling := s.watchCeiling(l.nodes)
 		o, screen, err = s.work(time.Hour)
