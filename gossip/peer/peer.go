@@ -269,12 +269,19 @@ func (p *Peer) send(packet gossip.Packet) {
 	p.seq++
 	e := envelope{From: p.o.Identity.Name(), Seq: p.seq, Msg: packet.Msg.Encode()}
 	raw := e.seal(packet.To, p.o.Identity.PrivateKey())
-	if err := p.list.Load().SendBestEffort(node, raw); err != nil {
+	if err := sendDatagram(p.list.Load(), node, raw); err != nil {
 		p.log.Debug("gossip not sent", "to", packet.To, "err", err)
 		return
 	}
 	p.sent.Add(1)
 	p.sentBytes.Add(uint64(len(raw)))
+}
+
+// sendDatagram is SendBestEffort without memberlist's CRC, which adds nothing to the authenticated encryption.
+// Go's routine for that CRC begins with a branch around AVX-512. A Skylake Xeon lowers its clock by a quarter even if it
+// only speculates on these instructions, and a Python program on the same core then keeps it low.
+func sendDatagram(list *memberlist.Memberlist, to *memberlist.Node, raw []byte) error {
+	return list.SendToAddress(to.FullAddress(), raw)
 }
 
 func (p *Peer) receive(raw []byte) {

@@ -16,6 +16,9 @@ import (
 
 const blockSize = 2 << 20 // the size of a huge page
 
+// castagnoli is the CRC whose routine has no AVX-512, which would lower the clock of some Xeons for the guest too.
+var castagnoli = crc32.MakeTable(crc32.Castagnoli)
+
 // hugeAlways reports whether this kernel gives huge pages to areas that do not ask for them.
 var hugeAlways = sync.OnceValue(func() bool {
 	b, _ := os.ReadFile("/sys/kernel/mm/transparent_hugepage/enabled") // missing without huge pages
@@ -44,7 +47,7 @@ func (s *Source) Spare() (split []mem.Range) {
 			if _, err := s.mem.ReadAt(page, int64(at)+blockSize/2); err != nil || a == nil || a.File {
 				continue
 			}
-			block, sum := mem.Range{Start: at, End: at + blockSize}, crc32.ChecksumIEEE(page)
+			block, sum := mem.Range{Start: at, End: at + blockSize}, crc32.Checksum(page, castagnoli)
 			before, spared := was[at]
 			if spared && before == sum {
 				continue
