@@ -256,6 +256,12 @@ CASE(tcp_connects_without_waiting)
 	close(l);
 	hung_up(s); /* the listener resets a connection that it has not accepted */
 	close(s);
+	/* Another case could take the port that is now free. This socket holds one, and does not listen. */
+	int deaf = (int)OK(socket(AF_INET, SOCK_STREAM | SOCK_CLOEXEC, 0));
+	socklen_t size = sizeof a;
+	a = loopback();
+	OK(bind(deaf, (struct sockaddr *)&a, size));
+	OK(getsockname(deaf, (struct sockaddr *)&a, &size));
 	s = (int)OK(socket(AF_INET, SOCK_STREAM | SOCK_NONBLOCK | SOCK_CLOEXEC, 0));
 	if (connect(s, (struct sockaddr *)&a, sizeof a) != 0 && errno == EINPROGRESS) {
 		f = (struct pollfd){s, POLLOUT, 0};
@@ -264,6 +270,7 @@ CASE(tcp_connects_without_waiting)
 		EQ(e, ECONNREFUSED);
 	}
 	close(s);
+	close(deaf);
 }
 
 CASE(tcp_urgent_data)
@@ -324,11 +331,11 @@ CASE(udp_sends_and_receives)
 	EQ(recv(s, b, 16, 0), 4);
 	SAME(b, "back");
 	OK(connect(s, (struct sockaddr *)&a, sizeof a));
-	if (moving) /* r may be released late (see hung_up), and must then take nothing from s */
-		OK(connect(r, (struct sockaddr *)&a, sizeof a));
-	close(r);
+	/* Connected to itself, r takes nothing from s. It still holds the port, which another case could take. */
+	OK(connect(r, (struct sockaddr *)&a, sizeof a));
 	EQ(send(s, "x", 1, 0), 1);
 	ERR(recv(s, b, 16, 0), ECONNREFUSED); /* reported by ICMP */
+	close(r);
 	static char big[70000];
 	ERR(sendto(s, big, sizeof big, 0, (struct sockaddr *)&a, sizeof a), EMSGSIZE);
 	close(s);
