@@ -147,6 +147,8 @@ func runManual(u login) {
 			term := who.terminal(line)
 			term.press("", `NODE|PID|decision`)
 			term.quit("\x03")
+		case strings.Contains(line, " q1"):
+			runOnQueue(who, line)
 		case strings.Contains(line, "doctor"): // gossip may still carry the last block
 			who.await(line+" && echo healthy", `healthy$`)
 		default:
@@ -162,4 +164,13 @@ func runManual(u login) {
 	if u.run("kill " + pid); len(seen) < 50 {
 		u.t.Errorf("found only %d commands in the manual", len(seen))
 	}
+}
+
+// runOnQueue types a command for the manual's queue q1. Each gets a detached queue of its own, in the state that it needs.
+func runOnQueue(u login, line string) {
+	name := u.run("mosixctl run --queue --detach -j 1 sleep ::: 1 1 1 2>/dev/null")
+	if strings.Contains(line, "resume") || strings.Contains(line, "remove") {
+		u.run("mosixctl jobs cancel " + name)
+	}
+	u.run(strings.Replace(line, "q1", name, 1))
 }

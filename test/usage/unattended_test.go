@@ -111,7 +111,7 @@ func TestUnattended(t *testing.T) {
 	repeat("1")
 	for _, h := range hosts {
 		admin.expect(on(h, `dpkg-query -W mosix; readlink /proc/$(systemctl show -P MainPID mosixd)/exe; cmp /etc/profile.d/mosix.sh /usr/share/mosix/etc/mosix.sh; ls /etc/mosix; grep tags /etc/mosix/mosixd.toml`),
-			0, `^mosix\s+1\n/usr/bin/mosixd\nconf.d\nmosixd.toml\ntags = .*edited`)
+			0, `^mosix\s+1:1\n/usr/bin/mosixd\nconf.d\nmosixd.toml\ntags = .*edited`)
 	}
 
 	admin.run("sed -i /policy/d site.toml") // a reload is enough, and doctor complains without it
