@@ -81,7 +81,7 @@ func callsFrom0() []Row {
 				"Both: a regular file whose descriptor is open only for reading. Home maps it, too, " +
 				"and the mapped content travels once. If another process writes to the file, the process comes home before it gets any later result. " +
 				"The guest's kernel maps MAP_DROPPABLE memory. A request for private huge pages fails if home has none. ComeHome: devices, huge pages, locked memory, files whose descriptor is open for writing, memory that is shared for " +
-				"writing, and more files than the host has room for"),
+				"writing, sparse files on tmpfs, and more files than the host has room for"),
 		both(10, "mprotect", ptr("addr"), val("len"), num("prot")).byHand().rule(Guest, bits(2, abi.ProtExec, 0)).
 			note("the guest's kernel makes the call; to make a mapped file executable the process comes home, where its mount may forbid that"),
 		guest(11, "munmap", ptr("addr"), val("length")).note(noteLocal + "; for a writable shared mapping of a memfd or a removed file the process comes home"),

@@ -229,6 +229,8 @@ func (s *Shadow) statArea(a image.Area) (os.FileInfo, error) {
 		return nil, errors.New("it is not a regular file")
 	case fs.Type == fsFUSE, fs.Type == fsHuge, fs.Type == fsProc, fs.Type == fsSysfs:
 		return nil, fmt.Errorf("its file system (type %#x) is FUSE, hugetlbfs, proc or sysfs, which a guest cannot map", fs.Type)
+	case kern.FillsHoles(fs.Type, fi.Sys().(*syscall.Stat_t)):
+		return nil, errors.New("it is a sparse file on tmpfs, whose holes the agent would fill by reading the mapping")
 	}
 	return fi, nil
 }

@@ -3,6 +3,7 @@ package kern
 import (
 	"os"
 	"path/filepath"
+	"syscall"
 
 	"golang.org/x/sys/unix"
 )
@@ -82,6 +83,12 @@ func ObjectOf(f *os.File) (Object, error) {
 	var st unix.Statx_t
 	err := unix.Statx(int(f.Fd()), "", unix.AT_EMPTY_PATH|unix.AT_STATX_DONT_SYNC, unix.STATX_BASIC_STATS|unix.STATX_MNT_ID, &st)
 	return Object{unix.Mkdev(st.Dev_major, st.Dev_minor), st.Ino, st.Mnt_id, uint32(st.Mode)}, err
+}
+
+// FillsHoles reports whether a file is sparse and on tmpfs, where a read through a mapping fills the holes.
+// kind is the type of its file system.
+func FillsHoles(kind int64, st *syscall.Stat_t) bool {
+	return kind == unix.TMPFS_MAGIC && st.Blocks*512 < st.Size
 }
 
 // Mount options in the flags that FSOf returns.

@@ -205,8 +205,7 @@ func (o *objects) open(a image.Area) (*object, error) {
 		const devZero = 1<<8 | 5
 		return &object{zeros: st.Mode&syscall.S_IFMT == syscall.S_IFCHR && st.Rdev == devZero}, errors.Join(err, f.Close())
 	}
-	const tmpfs = 0x01021994
-	x.holes = st.Blocks*512 < st.Size && syscall.Fstatfs(int(f.Fd()), &fs) == nil && fs.Type == tmpfs
+	x.holes = syscall.Fstatfs(int(f.Fd()), &fs) == nil && kern.FillsHoles(fs.Type, &st)
 	x.size = uint64(x.stamp.Size)
 	x.path, _ = os.Readlink(path) // empty if the area has just gone
 	return x, nil
