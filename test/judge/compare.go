@@ -17,6 +17,7 @@ type verdict struct {
 	calls, away int       // compared calls, and those of them that ran away from home
 	suspect     string    // an actor that hangs or has ended early
 	late        bool      // the comparison ended at a write whose error came late
+	emptied     bool      // the times of a file show the known fault of a held truncation
 	unsteady    string    // an entry that was that of a later unmoved run, but not of the first
 }
 
@@ -50,6 +51,7 @@ func compare(s script, d *disk, moved trace, unmoved ...trace) (v verdict) {
 		}
 		v.add(fmt.Sprintf("race %s %s: %s", word(s.race(), 1), word(s.race(), 2), law), "the law holds in the unmoved runs")
 	}
+	emptied := newEmptied()
 	for i, want := range unmoved[0].entries {
 		if i >= len(moved.entries) || moved.entries[i].String() != want.String() {
 			v.suspect = want.actor
@@ -57,6 +59,7 @@ func compare(s script, d *disk, moved trace, unmoved ...trace) (v verdict) {
 			return v
 		}
 		got := moved.entries[i]
+		emptied.note(got)
 		if got.actor != "-" && got.get("result") != "" {
 			v.calls++
 			if got.away {
@@ -73,6 +76,8 @@ func compare(s script, d *disk, moved trace, unmoved ...trace) (v verdict) {
 			return v
 		case slices.ContainsFunc(unmoved[1:], same):
 			v.unsteady = cmp.Or(v.unsteady, fmt.Sprintf("%v: %v or %v", got, got.fields, want.fields))
+		case emptied.explains(d, got, want):
+			v.emptied = true
 		case answeredEarly(got, want):
 			if v.late = reportsLate(moved.entries, i); !v.late {
 				v.add("a write error is lost", "%v: result=%s, but unmoved %s; no later call reports it, and the status is 0", got, got.get("result"), want.get("result"))

@@ -91,7 +91,7 @@ func try(c *cluster.Cluster, d *disk, s script) (v verdict, moved trace, err err
 
 // totals has the numbers of a whole test.
 type totals struct {
-	scripts, calls, away, moved, refused, failed, raced, late, unsteady, killed int
+	scripts, calls, away, moved, refused, failed, raced, late, emptied, unsteady, killed int
 }
 
 func (t *totals) add(v verdict, moved trace) {
@@ -102,6 +102,9 @@ func (t *totals) add(v verdict, moved trace) {
 	if v.late {
 		t.late++
 	}
+	if v.emptied {
+		t.emptied++
+	}
 	if v.unsteady != "" {
 		t.unsteady++
 	}
@@ -109,6 +112,7 @@ func (t *totals) add(v verdict, moved trace) {
 
 func (t totals) String() string {
 	return fmt.Sprintf("%d scripts, %d calls compared, %d of them away (%d %%), %d moves (%d more refused, %d failed), "+
-		"%d guests killed by scripts, %d rounds of races, %d late write errors, %d scripts whose unmoved runs differ",
-		t.scripts, t.calls, t.away, 100*t.away/max(1, t.calls), t.moved, t.refused, t.failed, t.killed, t.raced, t.late, t.unsteady)
+		"%d guests killed by scripts, %d rounds of races, %d late write errors, %d known faults of the times of an emptied file, "+
+		"%d scripts whose unmoved runs differ",
+		t.scripts, t.calls, t.away, 100*t.away/max(1, t.calls), t.moved, t.refused, t.failed, t.killed, t.raced, t.late, t.emptied, t.unsteady)
 }
