@@ -69,10 +69,10 @@ func (s *scene) checkpoints() error {
 // by itself, and spread to the host.
 func (s *scene) boot() error {
 	const (
-		in = "cd /home/user1/work; "
+		in = "cd /home/user1/sweep; " // the directory that the manual's unit names
 		// SIGUSR1 makes a job compute, and SIGTERM ends it with status 0.
 		prepare = `echo user.max_user_namespaces=0 >/etc/sysctl.d/forbid.conf; cp /proc/sys/user/max_user_namespaces /root; sysctl -qp /etc/sysctl.d/forbid.conf
-			mkdir -p /home/user1/work; ` + in + `printf 'exec work-chain >%s\n' a b >jobs.txt
+			mkdir -p /home/user1/sweep; ` + in + `printf 'exec work-chain >%s\n' a b >jobs.txt
 			install -D /root/jobs.service ../.config/systemd/user/jobs.service; chown -R user1 ..
 			systemctl unmask user@.service; loginctl enable-linger user1; systemctl start user@$(id -u user1)`
 		units  = "runuser -u user1 -- env XDG_RUNTIME_DIR=/run/user/$(id -u user1) systemctl --user "
