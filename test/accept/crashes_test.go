@@ -184,7 +184,10 @@ func TestCrashes(t *testing.T) {
 	})
 }
 
-var errUnreached = errors.New("the move did not reach the fault point")
+var (
+	errUnreached = errors.New("the move did not reach the fault point")
+	errNoCopy    = errors.New("no copy of the process runs")
+)
 
 // crash plays scenario s with a new process, and repairs the lab afterwards.
 func crash(c *cluster.Cluster, s scenario, number int) (gap time.Duration, where string, err error) {
@@ -290,7 +293,11 @@ func crash(c *cluster.Cluster, s scenario, number int) (gap time.Duration, where
 	}
 	// If home's agent is dead when the lease expires, home decides only after its restart.
 	if s.long && !(s.how == killPeer && peer == "n1") {
-		if where, err = onlyOne(page); err != nil {
+		where, err = onlyOne(page)
+		if errors.Is(err, errNoCopy) && s.mayCutGrant() && awaitsLongLease(c, page.PID()) {
+			where, err = "home, once the link is back,", nil
+		}
+		if err != nil {
 			return gap, "", fmt.Errorf("after the lease had expired: %w\n%s", err, c.Says(page.PID()))
 		}
 	}
@@ -299,6 +306,18 @@ func crash(c *cluster.Cluster, s scenario, number int) (gap time.Duration, where
 	}
 	_, err = onlyOne(page)
 	return gap, where, err
+}
+
+// mayCutGrant reports whether the link can break just as home grants the first long lease. The
+// process then waits for the link (decision 0013), as lostGrant shows on purpose.
+func (s scenario) mayCutGrant() bool {
+	return s.how == cutLink && !s.home && stageOf(s.point) == committed
+}
+
+// awaitsLongLease reports whether home waits for a silent host for longer than the lease of a move.
+func awaitsLongLease(c *cluster.Cluster, pid int) bool {
+	p, err := c.Process("n1", pid)
+	return err == nil && time.Until(time.UnixMilli(p.ReturnsUntilUnixMS)) > undecided
 }
 
 // startPage starts a process on n1 whose running copies can be observed. The channel gets its exit
@@ -387,7 +406,7 @@ func onlyOneOf(page *workloads.Watched) (string, error) {
 		running = page.Running(since)
 		return len(running) > 0
 	}); !ok {
-		return "", errors.New("no copy of the process runs")
+		return "", errNoCopy
 	}
 	if n := page.Alternations(); n > mostChange {
 		return "", fmt.Errorf("output changed between copies %d times, so two ran at once:\n%s", n, page.Turns())
