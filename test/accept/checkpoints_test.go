@@ -75,9 +75,11 @@ func (s *scene) boot() error {
 			mkdir -p /home/user1/sweep; ` + in + `printf 'exec work-chain >%s\n' a b >jobs.txt
 			install -D /root/jobs.service ../.config/systemd/user/jobs.service; chown -R user1 ..
 			systemctl unmask user@.service; loginctl enable-linger user1; systemctl start user@$(id -u user1)`
-		units  = "runuser -u user1 -- env XDG_RUNTIME_DIR=/run/user/$(id -u user1) systemctl --user "
-		policy = `sed -i 's/^policy.*/max_freeze = "10s"/' /etc/mosix/mosixd.toml; sync` // the default policy, at the speed of an emulator
-		undo   = "rm /etc/sysctl.d/forbid.conf; cp /root/max_user_namespaces /proc/sys/user; " + units + "disable jobs; loginctl disable-linger user1"
+		// Whether lines from after the checkpoint survive the power cut depends on the kernel's writeback.
+		warnings = "grep -hs ^mosixctl errors log.output/*.err | grep -Ev ': (Cut [0-9]+ bytes|Written after the checkpoint)' || :"
+		units    = "runuser -u user1 -- env XDG_RUNTIME_DIR=/run/user/$(id -u user1) systemctl --user "
+		policy   = `sed -i 's/^policy.*/max_freeze = "10s"/' /etc/mosix/mosixd.toml; sync` // the default policy, at the speed of an emulator
+		undo     = "rm /etc/sysctl.d/forbid.conf; cp /root/max_user_namespaces /proc/sys/user; " + units + "disable jobs; loginctl disable-linger user1"
 	)
 	manual, err := os.ReadFile("../../docs/checkpoints.md")
 	if err != nil {
@@ -90,7 +92,7 @@ func (s *scene) boot() error {
 		do(n, "cat >/root/jobs.service <<'END'\n"+strings.Replace(unit, "--checkpoint 10m", "-j 2 --checkpoint 10s", 1)+"\nEND\n"+prepare),
 		do(n, units+"enable --now jobs"), awaits(n, savedTwice, `^2$`),
 		do(n, in+"sed -i s/10s/1h/ ../.config/systemd/user/jobs.service; "+policy), n.PowerCut, n.PowerOn,
-		awaits(n, in+"grep -hs ^mosixctl errors log.output/*.err || :; was=$(cat a b | wc -l); sleep 3; echo $(pgrep -cx work-chain) $(($(cat a b | wc -l) - was))", `^2 \d\d+$`),
+		awaits(n, in+warnings+"; was=$(cat a b | wc -l); sleep 3; echo $(pgrep -cx work-chain) $(($(cat a b | wc -l) - was))", `^2 \d\d+$`),
 		// Each job has its own clocks. Whether its PIDs are free depends on the boot.
 		prints(n, "unshare -U true || for p in 1 $(pgrep -x work-chain); do readlink /proc/$p/ns/time; done | sort -u | wc -l", `^3$`),
 		do(n, "pkill -USR1 -x work-chain"), awaits(n, "sleep 5; mosixctl status; mosixctl why-not $(pgrep -nx work-chain) || :; mosixctl moves", `balancer +moved`), awaits(s.host, guests, `\d`),
