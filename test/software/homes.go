@@ -21,6 +21,7 @@ var Reasons = map[string]string{
 	"fcntl":   "its descriptor belongs to memory that the guest shares",
 	"openat":  "it opens a file of /proc that shows the guest's own memory, such as /proc/self/maps",
 	"futex":   "it waits until a time of CLOCK_REALTIME, and the clocks of home and host differ by more than 1 ms",
+	"kill":    "it has several threads, and sends its own process a signal that could arrive late on the host",
 	"madvise": "its advice would take time of the host's kernel",
 }
 
