@@ -8,6 +8,7 @@ import (
 	"sync"
 
 	"mosix/internal/abi"
+	"mosix/internal/fault"
 	"mosix/internal/image"
 	"mosix/internal/kern"
 	"mosix/internal/mem"
@@ -24,10 +25,10 @@ import (
 
 // cpuHook has two offsets in this kernel's vDSO: site is the system call clock_gettime, and pad is
 // the unused end. room is the size of the unused end, in bytes.
-type cpuHook struct{ site, pad, room int }
-
-// askClock is the code of the system call clock_gettime: mov $228, %eax; syscall.
-var askClock = []byte{0xb8, 0xe4, 0, 0, 0, 0x0f, 0x05}
+type cpuHook struct {
+	site, pad, room int
+	ask             []byte // the kernel's code at site
+}
 
 var errNoHook = errors.New("this kernel's vDSO reads CPU time in an unknown way, or has no room for the code that corrects it")
 
@@ -39,9 +40,18 @@ var ownHook = sync.OnceValues(func() (h cpuHook, err error) {
 	return findHook(b)
 })
 
+// UnknownVDSO is a fault point for tests. When armed with an error, it makes CheckCPUClock fail.
+var UnknownVDSO = fault.Register("unknown-vdso")
+
+// CheckCPUClock returns an error if no hook fits the vDSO of this kernel.
+func CheckCPUClock() error {
+	_, err := ownHook()
+	return errors.Join(err, UnknownVDSO.Hit())
+}
+
 func findHook(vdso []byte) (h cpuHook, err error) {
-	h.site = bytes.Index(vdso, askClock)
-	if h.site < 0 || bytes.Count(vdso, askClock) != 1 {
+	h.site, h.ask = findClockCall(vdso)
+	if h.ask == nil {
 		return h, errNoHook
 	}
 	h.pad = (len(bytes.TrimRight(vdso, "\x00")) + 31) &^ 15
@@ -58,7 +68,7 @@ const (
 )
 
 // code returns the hook's machine code for offset pad of a vDSO that begins at base. The table of
-// CPU times follows the code. The code uses only registers that a system call changes, and no
+// CPU times follows the code. After h.ask, it uses only registers that a system call changes, and no
 // stack. So a thread that is stopped in it can restart at the site.
 func (h cpuHook) code(base mem.Addr) []byte {
 	var b []byte
@@ -79,9 +89,9 @@ func (h cpuHook) code(base mem.Addr) []byte {
 
 	back := func() { // jmp to the instruction after the site
 		emit(0xe9)
-		b = binary.LittleEndian.AppendUint32(b, uint32(h.site+len(askClock)-(h.pad+len(b)+4)))
+		b = binary.LittleEndian.AppendUint32(b, uint32(h.site+len(h.ask)-(h.pad+len(b)+4)))
 	}
-	emit(askClock...)
+	emit(h.ask...)
 	emit(0x85, 0xc0) // test %eax, %eax
 	jcc(je, "known")
 	label("early")
@@ -139,6 +149,13 @@ func (h cpuHook) code(base mem.Addr) []byte {
 	return b
 }
 
+// jump returns the code that replaces h.ask. Its instructions have the same boundaries.
+func (h cpuHook) jump() []byte {
+	b := binary.LittleEndian.AppendUint32([]byte{0xe9}, uint32(h.pad-(h.site+len(loadClockNumber))))
+	b = append(b, h.ask[len(b):len(h.ask)-2]...)
+	return append(b, 0x66, 0x90) // a nop in place of syscall
+}
+
 // table returns the table that follows the hook's code. It has an entry for the process, entries
 // for as many threads as fit, and a final empty entry.
 func (h cpuHook) table(m *image.Process) []byte {
@@ -190,12 +207,12 @@ func showClock(p *tracer.Process, m *image.Process) error {
 	if err != nil {
 		return err
 	}
-	now := make([]byte, len(askClock))
+	now := make([]byte, len(h.ask))
 	if _, err := kern.ReadVM(p.PID, now, mem.Range{Start: r.Start + mem.Addr(h.site), End: r.Start + mem.Addr(h.site+len(now))}); err != nil {
 		return err
 	}
-	jump := append(binary.LittleEndian.AppendUint32([]byte{0xe9}, uint32(h.pad-(h.site+5))), 0x66, 0x90)
-	if !bytes.Equal(now, askClock) && !bytes.Equal(now, jump) {
+	jump := h.jump()
+	if !bytes.Equal(now, h.ask) && !bytes.Equal(now, jump) {
 		return fmt.Errorf("process %d has changed its vDSO", p.PID)
 	}
 	code := make([]byte, hookCodeSize)
@@ -224,7 +241,7 @@ func (h cpuHook) beginAgain(r *abi.Regs, vdso mem.Addr) {
 // needs no restart. vdso is the address of the process's vDSO.
 func (h cpuHook) again(vdso mem.Addr, rip uint64) (again uint64, in bool) {
 	at := int(mem.Addr(rip) - vdso)
-	in = mem.Addr(rip) >= vdso && (at > h.site && at < h.site+len(askClock) || at >= h.pad && at < h.pad+hookCodeSize)
+	in = mem.Addr(rip) >= vdso && (at > h.site && at < h.site+len(h.ask) || at >= h.pad && at < h.pad+hookCodeSize)
 	return uint64(vdso) + uint64(h.site), in
 }
 
@@ -242,8 +259,8 @@ func RewindCPUClock(p *tracer.Process) error {
 	if err != nil {
 		return err
 	}
-	now := make([]byte, len(askClock))
-	if n, err := p.ReadMemory(r.Start+mem.Addr(h.site), now); err != nil || n < len(now) || bytes.Equal(now, askClock) {
+	now := make([]byte, len(h.ask))
+	if n, err := p.ReadMemory(r.Start+mem.Addr(h.site), now); err != nil || n < len(now) || bytes.Equal(now, h.ask) {
 		return err // if err is nil, the vDSO has no hook
 	}
 	return startAgain(p, func(rip uint64) (uint64, bool) { return h.again(r.Start, rip) })

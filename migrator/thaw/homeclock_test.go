@@ -23,8 +23,11 @@ func TestHookIsCode(t *testing.T) {
 	if len(code) > hookCodeSize || h.room < hookCodeSize+3*hookEntrySize {
 		t.Fatalf("%d bytes of code, room for %d", len(code), h.room)
 	}
+	if !bytes.HasPrefix(code, h.ask) {
+		t.Fatalf("it does not begin with the kernel's call %x: %x", h.ask, code)
+	}
 	calls := 0
-	for pc := 0; pc < len(code); {
+	for pc := len(h.ask); pc < len(code); {
 		in, err := x86asm.Decode(code[pc:], 64)
 		if err != nil {
 			t.Fatalf("offset %d: %v", pc, err)
@@ -45,14 +48,22 @@ func TestHookIsCode(t *testing.T) {
 		}
 		if rel, ok := in.Args[0].(x86asm.Rel); ok {
 			to := pc + in.Len + int(rel)
-			if out := in.Len == 5; out != (to+h.pad == h.site+len(askClock)) || !out && (to < 0 || to >= len(code)) {
+			if out := in.Len == 5; out != (to+h.pad == h.site+len(h.ask)) || !out && (to < 0 || to >= len(code)) {
 				t.Errorf("offset %d: %v leads to %d", pc, in, to)
 			}
 		}
 		pc += in.Len
 	}
-	if calls != 3 {
-		t.Errorf("%d system calls", calls)
+	if calls != 2 {
+		t.Errorf("%d more system calls", calls)
+	}
+}
+
+// TestHookFits: the hook has room for the longest call that findClockCall accepts.
+func TestHookFits(t *testing.T) {
+	h := cpuHook{site: 100, pad: 1000, ask: make([]byte, longestClockCall)}
+	if n := len(h.code(0)); n > hookCodeSize {
+		t.Errorf("%d bytes of code", n)
 	}
 }
 
@@ -77,7 +88,7 @@ func TestHookTable(t *testing.T) {
 // TestBeginAgain: only threads in the hook, or in the middle of the replaced instructions, are
 // restarted.
 func TestBeginAgain(t *testing.T) {
-	h := cpuHook{site: 100, pad: 1000, room: 1000}
+	h := cpuHook{site: 100, pad: 1000, room: 1000, ask: make([]byte, 7)}
 	for at, moved := range map[int]bool{99: false, 100: false, 101: true, 105: true, 106: true, 107: false, 999: false, 1000: true, 1191: true, 1192: false, -8: false} {
 		r := abi.Regs{RIP: uint64(4096 + at), OrigRAX: 7}
 		h.beginAgain(&r, 4096)

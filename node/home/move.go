@@ -23,6 +23,7 @@ import (
 	"mosix/migrator/eligible"
 	"mosix/migrator/snapshot"
 	"mosix/migrator/stay"
+	"mosix/migrator/thaw"
 	"mosix/node/api"
 	"mosix/node/ferry"
 	"mosix/node/metrics"
@@ -310,7 +311,7 @@ func (h *Home) judge(ctx context.Context, pid int, o Order) (fs []eligible.Facts
 		if fs, err = h.Members(pid, o, target); err != nil {
 			return fs, nil, err
 		}
-		rs = eligible.JudgeFamily(fs, o.Asker, target)
+		rs = append(eligible.JudgeFamily(fs, o.Asker, target), judgeKernel()...)
 		ended := relativesIn(fs).Shrink()
 		unread := slices.ContainsFunc(rs, func(r image.Refusal) bool { return r.What == eligible.Unreadable })
 		if len(rs) == 0 || try == 30 || ctx.Err() != nil || !ended && !unread && (len(rs) != 1 || rs[0].What != eligible.SharedSpace) {
@@ -318,6 +319,16 @@ func (h *Home) judge(ctx context.Context, pid int, o Order) (fs []eligible.Facts
 		}
 		time.Sleep(10 * time.Millisecond)
 	}
+}
+
+// judgeKernel refuses every process if its CPU-time clocks would go back when it comes home.
+func judgeKernel() image.Refusals {
+	err := thaw.CheckCPUClock()
+	if err == nil {
+		return nil
+	}
+	return image.Refusals{{What: eligible.VDSO, Evidence: err.Error(),
+		Why: "On this kernel its CPU time would go back when it comes home; use another kernel, and report this one to mosix."}}
 }
 
 // Members returns the facts of process pid, and of the processes that move with it. The balancer
