@@ -97,6 +97,7 @@ type Guest struct {
 	// unmapped lists the anchored areas that the guest has unmapped. The shadow still has them.
 	unmapped []mem.Range
 	permits  map[id.HomePID]time.Time // when home last permitted access to the memory of each relative
+	readings homeproxy.Readings
 
 	FS      procfs.FS     // reads the files that each copy needs
 	advised atomic.Uint64 // see Advised

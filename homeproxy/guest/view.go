@@ -23,13 +23,7 @@ func (g *Guest) showMemoryLocked(c *call, res *homeproxy.Result) {
 	if res.Ret != int64(len(res.Out[0].Data)) || c.Data.Total() > 0 {
 		return
 	}
-	last := at+uint64(res.Ret) >= uint64(len(text)) || uint64(res.Ret) < c.Args[2]
-	b := g.shownLocked(res.View, text)
-	b = b[min(at, uint64(len(b))):]
-	if !last {
-		b = b[:min(len(b), int(res.Ret))]
-	}
-	b = b[:min(uint64(len(b)), c.Args[2])] // the program's buffer has room for no more
+	b := g.readings.Piece(uint32(c.Args[0]), res.View, at, c.Args[2], func() []byte { return g.shownLocked(res.View, text) })
 	res.Out[0].Data, res.Ret = b, int64(len(b))
 }
 
