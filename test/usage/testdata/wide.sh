@@ -76,8 +76,10 @@ pool)
 from multiprocessing import Pool
 with Pool() as pool: print(pool.map(work, range(6)))"
 	;;
-mclapply)
-	Rscript -e 'work <- compiler::cmpfun(function(n) { s <- 0; for (i in n:1e8) s <- s + i; s })' -e 'unlist(parallel::mclapply(1:6, work))'
+mclapply) # Its tasks count CPU time: on a fast processor they would end before home risks their moves.
+	Rscript -e 'add <- compiler::cmpfun(function(n) { s <- 0; for (i in n:1e7) s <- s + i; s })' \
+		-e 'work <- function(n) { end <- proc.time()[[1]] + 3.5; while (proc.time()[[1]] < end) s <- add(n); s }' \
+		-e 'unlist(parallel::mclapply(1:6, work))'
 	;;
 large) # three nested makes with three compilers each; marks gets their starts, and their ends with KiB
 	echo "int table[] = { $(seq -s , 780000) };" >large.c
