@@ -250,6 +250,8 @@ func TestRestart(t *testing.T) {
 		next.press("this\r", "got this")
 		next.press("\x1a", "Stopped")
 		next.press("fg\r", `(?s)Stopped.*\nmosixctl restart saved`)
+		// bash prints that line before it hands over the terminal. Until then, Ctrl-C would go to bash.
+		u.await(`ps -o stat= -p $(pgrep -f '^sh -c echo .. >pid; echo first')`, `^S\S*\+$`)
 		next.press("\x03", `(?s)\^C.*\$ *(\n|$)`)
 		next.press("echo status $?\r", "status 130")
 	})
