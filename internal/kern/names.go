@@ -88,8 +88,11 @@ func ObjectOf(f *os.File) (Object, error) {
 // FillsHoles reports whether a file is sparse and on tmpfs, where a read through a mapping fills the holes.
 // kind is the type of its file system.
 func FillsHoles(kind int64, st *syscall.Stat_t) bool {
-	return kind == unix.TMPFS_MAGIC && st.Blocks*512 < st.Size
+	return kind == unix.TMPFS_MAGIC && IsSparse(st)
 }
+
+// IsSparse reports whether a file has fewer blocks than its size needs.
+func IsSparse(st *syscall.Stat_t) bool { return st.Blocks*512 < st.Size }
 
 // Mount options in the flags that FSOf returns.
 const (

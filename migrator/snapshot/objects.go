@@ -205,7 +205,9 @@ func (o *objects) open(a image.Area) (*object, error) {
 		const devZero = 1<<8 | 5
 		return &object{zeros: st.Mode&syscall.S_IFMT == syscall.S_IFCHR && st.Rdev == devZero}, errors.Join(err, f.Close())
 	}
-	x.holes = syscall.Fstatfs(int(f.Fd()), &fs) == nil && kern.FillsHoles(fs.Type, &st)
+	if kern.IsSparse(&st) { // on NFS, each fstatfs asks the server
+		x.holes = syscall.Fstatfs(int(f.Fd()), &fs) == nil && kern.FillsHoles(fs.Type, &st)
+	}
 	x.size = uint64(x.stamp.Size)
 	x.path, _ = os.Readlink(path) // empty if the area has just gone
 	return x, nil
