@@ -271,6 +271,10 @@ func (s *Shadow) truncated(row *homeproxy.Row, req homeproxy.Request) string {
 // writes to a mapped file, because the write must show in the mapping.
 func (s *Shadow) viewsMemory(tid id.HomePID, req homeproxy.Request) bool {
 	row := homeproxy.Lookup(req.Nr)
+	reach := homeproxy.ReachOf(req)
+	if row.Name == "fcntl" && (reach == homeproxy.ReachesFile || reach == homeproxy.ReachesFlags) {
+		return false // flags are the same whatever the descriptor shows
+	}
 	if row.WritesFile() && len(s.mapped) > 0 {
 		for i, a := range row.Args {
 			if a.Kind == homeproxy.FD && s.mapped[fileAt(s.fdPath(tid, req.Args[i]))] {

@@ -160,6 +160,17 @@ CASE(status_of_oneself)
 	IS(field("/proc/self/status", "\nVmRSS:") > 50);
 }
 
+CASE(flags_of_an_open_status)
+{
+	int fd = (int)OK(open("/proc/self/status", O_RDONLY));
+	EQ(fcntl(fd, F_GETFD), 0);
+	OK(fcntl(fd, F_SETFD, FD_CLOEXEC));
+	EQ(fcntl(fd, F_GETFD), FD_CLOEXEC);
+	EQ(fcntl(fd, F_GETFL) & O_ACCMODE, O_RDONLY);
+	close(fd);
+	ERR(fcntl(fd, F_GETFD), EBADF);
+}
+
 static unsigned long mask_of(const char *key)
 {
 	const char *at = strstr(file("/proc/self/status"), key);
