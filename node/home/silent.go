@@ -44,7 +44,7 @@ func (o *outage) Error() string {
 // processes, and the second is "it is" or "they are".
 func (o *outage) fate(who, are string) string {
 	if o.resume {
-		return fmt.Sprintf("%s continues here at %s unless %s answers before.", who, clockTime(o.until), o.host)
+		return fmt.Sprintf("%s will continue here at %s unless %s answers before.", who, clockTime(o.until), o.host)
 	}
 	return fmt.Sprintf("%s can come home until %s if %s answers again; after that %s killed.", who, clockTime(o.until), o.host, are)
 }
