@@ -12,20 +12,25 @@ import (
 )
 
 // desktopJob is a shell script with two busy processes. So one of them leaves a home that has one processor.
+// If the variable TO names a node, the script itself sends one there.
 type desktopJob struct{ name, script string }
 
 var desktopJobs = []desktopJob{
 	{"tar | xz", `seq 1000000 >numbers
-		for n in 1 2; do tar c numbers | xz -T1 >$n.tar.xz & done; wait
+		for n in 1 2; do tar c numbers | xz -T1 >$n.tar.xz & done
+		if [ -n "$TO" ]; then sleep 1; mosixctl migrate $! $TO; fi
+		wait
 		for n in 1 2; do tar xOf $n.tar.xz | cmp - numbers; done`},
 	// Its tasks count CPU time, so that they are as long on an emulated processor.
 	{"Pool", `/usr/bin/python3 -c '
-import multiprocessing, time
+import multiprocessing, os, subprocess, time
 def square(n):
     end = time.process_time() + 2
     while time.process_time() < end: sum(range(200000))
     return n * n
 with multiprocessing.Pool(2) as pool:
+    if os.environ["TO"]:
+        subprocess.run(["mosixctl", "migrate", str(multiprocessing.active_children()[0].pid), os.environ["TO"]], check=True)
     assert pool.map(square, range(16), 1) == [n * n for n in range(16)]'`},
 }
 
@@ -48,14 +53,15 @@ func countsOf(host runner) (c hostCounts, err error) {
 	return c, err
 }
 
-// forcedCopies runs each of desktopJobs, and returns how many copies it has forced. It must leave by itself.
-func forcedCopies(home, host runner) (forced []int, _ error) {
+// forcedCopies runs each of desktopJobs, and returns how many copies it has forced. A command sends it to the
+// node to. Without a node it must leave by itself.
+func forcedCopies(home, host runner, to string) (forced []int, _ error) {
 	for _, job := range desktopJobs {
 		before, err := countsOf(host)
 		if err != nil {
 			return nil, err
 		}
-		if out, err := home("set -e\n" + job.script); err != nil {
+		if out, err := home("set -e; export TO=" + to + "\n" + job.script); err != nil {
 			return nil, fmt.Errorf("%s: %w: %s", job.name, err, out)
 		}
 		after, err := countsOf(host)
@@ -70,22 +76,27 @@ func forcedCopies(home, host runner) (forced []int, _ error) {
 	return forced, nil
 }
 
-// forcedInLab is forcedCopies in a new lab from up.
-func forcedInLab(up func(lab.Options) (*cluster.Cluster, error)) ([]int, error) {
-	c, err := up(lab.Options{Name: fmt.Sprint("desktop-", os.Getpid()), CPUs: []float64{0.3}, Protect: "on"})
+// forcedInLab is forcedCopies in a new lab from up. With the policy none, the jobs leave by command.
+func forcedInLab(up func(lab.Options) (*cluster.Cluster, error), policy string) ([]int, error) {
+	to := ""
+	if policy == "none" {
+		to = "n2"
+	}
+	c, err := up(lab.Options{Name: fmt.Sprint("desktop-", os.Getpid()), CPUs: []float64{0.3}, Protect: "on", Policy: policy})
 	if err != nil {
 		return nil, err
 	}
 	forced, err := forcedCopies(
 		func(script string) (string, error) { return c.Shell("n1", cluster.User1, script) },
 		func(script string) (string, error) { return c.Shell("n2", cluster.Root, script) },
+		to,
 	)
 	return forced, errors.Join(err, c.CheckLogs(), c.Down())
 }
 
-// compareWithBare fails if a job has forced more than twice the copies that it forces in a bare lab.
-func compareWithBare(t *testing.T, forced []int) error {
-	bare, err := forcedInLab(cluster.UpBare)
+// compareWithBare fails if a job has forced more than twice the copies that it forces in a bare lab with that policy.
+func compareWithBare(t *testing.T, forced []int, policy string) error {
+	bare, err := forcedInLab(cluster.UpBare, policy)
 	if err != nil {
 		return fmt.Errorf("in a bare lab: %w", err)
 	}
@@ -98,12 +109,12 @@ func compareWithBare(t *testing.T, forced []int) error {
 	return err
 }
 
-// TestDesktop is the scene desktop of TestSystemd, on the desktops of a lab.
+// TestDesktop is the scene desktop of TestSystemd, on the desktops of a lab. Here the jobs leave by themselves.
 func TestDesktop(t *testing.T) {
 	onlyFull(t)
-	forced, err := forcedInLab(cluster.Up)
+	forced, err := forcedInLab(cluster.Up, "default")
 	must(t, err)
-	must(t, compareWithBare(t, forced))
+	must(t, compareWithBare(t, forced, "default"))
 }
 
 // startPolkit runs polkit with PrivateNetwork=yes, as Debian 13 does. systemd then keeps a descriptor in a socket.
@@ -112,19 +123,17 @@ const startPolkit = `mkdir -p /run/systemd/system/polkit.service.d
 	systemctl daemon-reload; systemctl restart polkit; systemctl is-active polkit
 	grep -qs '^scm_fds: [1-9]' /proc/1/fdinfo/*`
 
-// desktop runs everyday jobs beside polkit, with the default policy.
+// desktop runs everyday jobs beside polkit. They leave by command: emulated machines have a link of about 20 Mbit/s,
+// on which their copies cost more than they gain, so the balancer keeps them at home.
 func (s *scene) desktop() error {
-	configure := func(toml string) func() error {
-		return func() error { return errors.Join(s.home.Configure(toml), s.host.Configure(toml)) }
+	if err := inTurn(do(s.home, startPolkit), s.pair.Ready); err != nil {
+		return err
 	}
-	compare := func() error {
-		forced, err := forcedCopies(s.runInSession, s.host.Run)
-		if err != nil {
-			return err
-		}
-		return compareWithBare(s.t, forced)
+	forced, err := forcedCopies(s.runInSession, s.host.Run, string(s.host.Name))
+	if err != nil {
+		return err
 	}
-	return inTurn(do(s.home, startPolkit), configure("policy = 'default'"), s.pair.Ready, compare, configure(systemConfig))
+	return compareWithBare(s.t, forced, "none")
 }
 
 // runInSession is the runner for a login session of home.

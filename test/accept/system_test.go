@@ -164,11 +164,36 @@ func (s *scene) night() error {
 		}
 	}
 	return inTurn(
-		// The kernel cannot freeze a thread that waits for a call at home, so the job stands still.
-		do(s.home, "kill -STOP "+s.pid), awaits(s.host, guests, `^T`), s.host.SuspendAtOnce,
-		do(s.home, "kill -CONT "+s.pid+" $(ps -o ppid= "+s.pid+")"), s.cameHome(api.CauseTakeover), s.host.Wake, awaits(s.host, guests, `^$`), lease("1m"), s.leave,
+		s.stopBetweenCalls, s.host.SuspendAtOnce,
+		s.resume, s.cameHome(api.CauseTakeover), s.host.Wake, awaits(s.host, guests, `^$`), lease("1m"), s.leave,
 		s.home.SuspendAtOnce, awaits(s.host, guests, `^$`), s.home.Wake, s.cameHome(api.CauseTakeover), lease("10m"), s.leave,
 	)
+}
+
+// stopBetweenCalls stops the job while it waits for no call at home. The kernel cannot freeze a thread in that
+// wait (state D), and a stopped shadow does not end it.
+func (s *scene) stopBetweenCalls() error {
+	for range 5 {
+		if _, err := s.home.Run("kill -STOP " + s.pid); err != nil {
+			return err
+		}
+		state, err := s.host.Run("sleep 2; " + guests)
+		if err != nil {
+			return err
+		}
+		if !strings.HasPrefix(state, "D") {
+			return awaits(s.host, guests, `^T`)()
+		}
+		if err := inTurn(s.resume, s.advances); err != nil {
+			return err
+		}
+	}
+	return errors.New("each of five stops found the job in a call")
+}
+
+// resume continues the stopped job, and its parent, which has stopped with it.
+func (s *scene) resume() error {
+	return do(s.home, "kill -CONT "+s.pid+" $(ps -o ppid= "+s.pid+")")()
 }
 
 // powerCut kills the qemu of the host.
