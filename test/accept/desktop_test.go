@@ -16,7 +16,9 @@ import (
 type desktopJob struct{ name, script string }
 
 var desktopJobs = []desktopJob{
+	// An emulated link would carry the usual 94 MiB of xz for a minute, in the move and in each copy.
 	{"tar | xz", `seq 1000000 >numbers
+		if [ -n "$TO" ]; then export XZ_OPT=--lzma2=dict=64KiB; fi
 		for n in 1 2; do tar c numbers | xz -T1 >$n.tar.xz & done
 		if [ -n "$TO" ]; then sleep 1; mosixctl migrate $! $TO; fi
 		wait
