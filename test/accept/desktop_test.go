@@ -128,14 +128,17 @@ const startPolkit = `mkdir -p /run/systemd/system/polkit.service.d
 // desktop runs everyday jobs beside polkit. They leave by command: emulated machines have a link of about 20 Mbit/s,
 // on which their copies cost more than they gain, so the balancer keeps them at home.
 func (s *scene) desktop() error {
-	if err := inTurn(do(s.home, startPolkit), s.pair.Ready); err != nil {
-		return err
+	configure := func(toml string) func() error {
+		return func() error { return errors.Join(s.home.Configure(toml), s.host.Configure(toml)) }
 	}
-	forced, err := forcedCopies(s.runInSession, s.host.Run, string(s.host.Name))
-	if err != nil {
-		return err
+	compare := func() error {
+		forced, err := forcedCopies(s.runInSession, s.host.Run, string(s.host.Name))
+		if err != nil {
+			return err
+		}
+		return compareWithBare(s.t, forced, "none")
 	}
-	return compareWithBare(s.t, forced, "none")
+	return inTurn(do(s.home, startPolkit), configure("policy = 'none'"), s.pair.Ready, compare, configure(systemConfig))
 }
 
 // runInSession is the runner for a login session of home.
