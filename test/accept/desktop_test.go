@@ -32,7 +32,8 @@ def square(n):
     return n * n
 with multiprocessing.Pool(2) as pool:
     if os.environ["TO"]:
-        subprocess.run(["mosixctl", "migrate", str(multiprocessing.active_children()[0].pid), os.environ["TO"]], check=True)
+        worker = multiprocessing.active_children()[0]
+        subprocess.run(["mosixctl", "migrate", "--alone", str(worker.pid), os.environ["TO"]], check=True)
     assert pool.map(square, range(16), 1) == [n * n for n in range(16)]'`},
 }
 
@@ -104,6 +105,9 @@ func compareWithBare(t *testing.T, forced []int, policy string) error {
 	}
 	for i, job := range desktopJobs {
 		t.Logf("%s has forced %d copies, and %d in a bare lab", job.name, forced[i], bare[i])
+		if forced[i] == 0 {
+			err = errors.Join(err, fmt.Errorf("%s has forced no copy, so it has not used its pipes as a guest", job.name))
+		}
 		if forced[i] > 2*bare[i] {
 			err = errors.Join(err, fmt.Errorf("%s has forced %d copies, want at most %d", job.name, forced[i], 2*bare[i]))
 		}
