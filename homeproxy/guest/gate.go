@@ -196,7 +196,7 @@ func (g *Guest) Due() []wire.CancelBody {
 // journal and its answer, the thread gets the answer now.
 func (g *Guest) recoverLocked() error {
 	if g.Region.Header().Fragile != 0 {
-		return errors.New("the earlier agent has ended while it had interrupted a transfer, or held a signal")
+		return errors.New("the earlier agent has ended while it had interrupted a transfer, held a signal, or injected a call")
 	}
 	notif, ret, ok := g.table.Recover(g.threads.has)
 	if !ok {

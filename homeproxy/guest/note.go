@@ -166,8 +166,4 @@ func (d *Den) readNotes() {
 }
 
 // NoteFragile implements hostend.Process.
-func (g kernel) NoteFragile(yes bool) {
-	if g.Region.Header().Fragile = 0; yes {
-		g.Region.Header().Fragile = 1
-	}
-}
+func (g kernel) NoteFragile(yes bool) { g.Region.Header().NoteFragile(stub.InCall, yes) }

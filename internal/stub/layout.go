@@ -18,6 +18,8 @@
 package stub
 
 import (
+	"sync/atomic"
+
 	"mosix/internal/abi"
 	"mosix/internal/mem"
 )
@@ -129,7 +131,7 @@ type Header struct {
 	// Clock[ClockCount%2] is the valid line. The agent writes the other element of Clock, and then
 	// increments ClockCount.
 	ClockCount uint32
-	Fragile    uint32 // in a guest's region, 1: only its agent knows how a call goes on
+	Fragile    uint32 // in a guest's region: bits of Fragility. Unless it is 0, the next agent kills the guest
 	Clock      [2]ClockLine
 
 	// In the region of a shadow that moved in a family: PID and start time of the first member.
@@ -146,6 +148,24 @@ type Header struct {
 	// In a shadow's region: the signals whose actions the guest has set, and those of them that have SIG_DFL.
 	// /proc does not tell, because a shadow also catches the signals that would end it.
 	Set, Defaults uint64
+}
+
+// Fragility is a reason why a guest would get wrong results if its agent died now.
+type Fragility uint32
+
+// The reasons.
+const (
+	InCall      Fragility = 1 << iota // only the agent knows how a call goes on
+	InInjection                       // only the agent has the registers or the signal mask of a thread
+)
+
+// NoteFragile sets or clears one reason in h.Fragile.
+func (h *Header) NoteFragile(why Fragility, yes bool) {
+	if yes {
+		atomic.OrUint32(&h.Fragile, uint32(why))
+	} else {
+		atomic.AndUint32(&h.Fragile, ^uint32(why))
+	}
 }
 
 // FaultCall is the number of the system call that the stub's fault handler makes. No kernel has

@@ -25,6 +25,7 @@ var ErrSpoiled = errors.New("the code for injected calls was overwritten")
 func (t *Thread) aim(r *abi.Regs, mask uint64) error {
 	r.EFlags &^= abi.TrapFlag // turn off single-stepping, even if the program has turned it on
 	t.injected, t.dirty = true, true
+	t.Proc.noteInjection(true)
 	if t.Proc.Unattended {
 		return gone(cmp.Or(kern.SetRegs(t.TID, r), kern.SetSigMask(t.TID, mask)))
 	}
@@ -41,7 +42,19 @@ func (t *Thread) settle() error {
 	if t.Proc.Unattended {
 		return gone(cmp.Or(kern.SetSigMask(t.TID, t.Mask), kern.SetRegs(t.TID, &t.Regs)))
 	}
-	return gone(cmp.Or(kern.SetRegs(t.TID, &t.Regs), kern.SetSigMask(t.TID, t.Mask)))
+	if err := cmp.Or(kern.SetRegs(t.TID, &t.Regs), kern.SetSigMask(t.TID, t.Mask)); err != nil {
+		return gone(err)
+	}
+	t.Proc.noteInjection(false)
+	return nil
+}
+
+// noteInjection tells the next agent whether a thread of a guest has the registers or the mask of an injected call.
+// No epilogue would restore them.
+func (p *Process) noteInjection(yes bool) {
+	if p.guest && p.Region != nil {
+		p.Region.Header().NoteFragile(stub.InInjection, yes)
+	}
 }
 
 // runTo continues the thread with the registers r until it reaches the stop that e describes. It
@@ -190,6 +203,7 @@ func (t *Thread) Exec(args ...uint64) (ret int64, done bool, err error) {
 	if !errors.Is(err, errExecuted) {
 		return ret, false, errors.Join(err, kern.SetOptions(t.TID, t.Proc.Options))
 	}
+	t.Proc.noteInjection(false) // a parent may share the old region
 	t.Proc.Region, t.Proc.syscallAt = nil, 0
 	// This stop is still inside execveat, whose return would overwrite RAX. Continue to a stop
 	// after the call.
@@ -376,6 +390,7 @@ func (t *Thread) PutBack() error {
 		t.injected, t.mask = false, t.Mask
 	}
 	t.dirty = false
+	t.Proc.noteInjection(false)
 	return nil
 }
 

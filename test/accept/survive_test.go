@@ -77,7 +77,7 @@ func TestPtraceCrashes(t *testing.T) {
 	deaths := 0
 	for _, catches := range []bool{false, true} {
 		for _, journey := range survive.Journeys {
-			if catches && journey == survive.Visit { // a host ends its calls with a trap anyway
+			if catches && journey.IsOnHost() { // a host ends its calls with a trap anyway
 				continue
 			}
 			subtest(t, fmt.Sprintf("%s,catches=%t", journey, catches), func(t *testing.T) {

@@ -10,6 +10,7 @@ import (
 	"mosix/internal/kern"
 	"mosix/lab"
 	"mosix/node/api"
+	"mosix/node/ferry"
 )
 
 // Journey is something for which an agent traces the process.
@@ -20,11 +21,15 @@ const (
 	Out      Journey = "out"
 	Home     Journey = "home"
 	Takeover Journey = "takeover"
-	Visit    Journey = "visit" // the host's agent makes copies, and sends the guest home
+	Visit    Journey = "visit"  // the host's agent makes copies, and sends the guest home
+	Return   Journey = "return" // the end of Visit from the freeze on, whose requests no copy shifts
 )
 
 // Journeys lists them all.
-var Journeys = []Journey{Out, Home, Takeover, Visit}
+var Journeys = []Journey{Out, Home, Takeover, Visit, Return}
+
+// IsOnHost reports whether the agent of the host traces the process, and not that of home.
+func (j Journey) IsOnHost() bool { return j == Visit || j == Return }
 
 // Steps kills an agent before the ptrace requests of a journey, each time with a new job.
 type Steps struct {
@@ -42,8 +47,9 @@ func (k Steps) Run(ctx context.Context, report func(step int, err error)) (err e
 	}
 	defer func() { err = errors.Join(err, s.Down()) }()
 	mix := Full().With(Mix{"reader": 1, "signals": 5, "timer": 9, "thread": 0, "pause": 3000})
-	if k.Journey == Visit { // after a signal, a new agent would not serve the guest
+	if k.Journey.IsOnHost() { // after a signal, a new agent would not serve the guest
 		mix = Quiet().With(Mix{"state": 1, "areas": 1, "reader": 1, "append": 1, "replace": 20, "pause": 3000})
+		s.ExpectErrors("or injected a call") // the next agent kills that guest, and home takes over
 	}
 	if k.Catches {
 		mix["catches"] = 1
@@ -71,10 +77,15 @@ func (s *Site) dieAt(step int, journey Journey, j *Job) (died bool, err error) {
 		err = j.send("n2")
 	}
 	point, node := kern.BeforeChange.Name(), id.Node("n1")
-	if journey == Visit {
+	if journey.IsOnHost() {
 		node = "n2"
 	}
-	if err := errors.Join(err, j.advance(3), s.Arm(node, fmt.Sprintf("%s crash at %d", point, step))); err != nil {
+	crash := fmt.Sprintf("%s crash at %d", point, step)
+	first := crash
+	if journey == Return {
+		first = ferry.AtFreeze.Name() + " block"
+	}
+	if err := errors.Join(err, j.advance(3), s.Arm(node, first)); err != nil {
 		return true, errors.Join(err, s.Disarm(node))
 	}
 	var r api.MigrateResult
@@ -90,6 +101,13 @@ func (s *Site) dieAt(step int, journey Journey, j *Job) (died bool, err error) {
 			defer func() { _ = home.Wait() }() // it fails if the host's agent dies
 			err = errors.Join(err, j.await("its return", func() bool { return s.Hit(node, point) || s.where(j.PID) == "n1" }))
 		}
+	case Return:
+		home := s.Command("n1", lab.As{User: lab.DefaultUser}, "mosixctl", "migrate", fmt.Sprint(j.PID), api.ToHome)
+		err = home.Start()
+		defer func() { _ = home.Wait() }() // it fails if the host's agent dies
+		err = errors.Join(err, j.await("the freeze", func() bool { return s.Hit(node, ferry.AtFreeze.Name()) }))
+		err = errors.Join(err, s.Arm(node, crash))
+		err = errors.Join(err, j.await("its return", func() bool { return s.Hit(node, point) || s.where(j.PID) == "n1" }))
 	case Takeover:
 		s.killGuest("n2", j.PID)
 		err = j.await("the takeover", func() bool { return s.Hit(node, point) || s.where(j.PID) == "n1" })

@@ -144,7 +144,7 @@ func TestLedger(t *testing.T) {
 
 // TestSteps takes a sample of the steps. make soak tries them all.
 func TestSteps(t *testing.T) {
-	for _, k := range []Steps{{Out, 1, 9, false, false}, {Out, 2, 29, true, true}, {Home, 3, 9, false, false}, {Takeover, 4, 13, true, false}} {
+	for _, k := range []Steps{{Out, 1, 9, false, false}, {Out, 2, 29, true, true}, {Home, 3, 9, false, false}, {Takeover, 4, 13, true, false}, {Return, 1, 1, false, false}} {
 		t.Run(fmt.Sprint(k.Journey, ",", k.Catches), func(t *testing.T) {
 			need(t)
 			deaths := 0
