@@ -361,6 +361,7 @@ func (m *Machine) wake() {
 // release gives the thread of c its answer.
 func (m *Machine) release(c *Call) {
 	if c.proceeds {
+		m.noteOvertaking()
 		m.proceed(c)
 		return
 	}
@@ -375,9 +376,7 @@ func (m *Machine) release(c *Call) {
 		if t.moveOn(); c.Homeward != "" {
 			t.cut = partial{c.Notice, uint64(c.answer), c.Homeward}
 		}
-		if m.IsFreezing() && !m.isEmpty() {
-			m.freeze.overtaken = true
-		}
+		m.noteOvertaking()
 		if t.cut.isSet() || !m.isEmpty() {
 			t.stop = needed
 		}
@@ -388,5 +387,13 @@ func (m *Machine) release(c *Call) {
 	m.enter(t, Computing)
 	if m.process.Respond(c, c.answer, false); !abi.IsRestart(c.answer) {
 		m.EndBlock(t.tid) // a later restart_syscall may continue a futex call
+	}
+}
+
+// noteOvertaking says that a thread finishes its call. During a freeze, the waiting signals must then be queued
+// before it runs on.
+func (m *Machine) noteOvertaking() {
+	if m.IsFreezing() && !m.isEmpty() {
+		m.freeze.overtaken = true
 	}
 }
