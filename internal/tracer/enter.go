@@ -1,12 +1,14 @@
 package tracer
 
 import (
+	"encoding/binary"
 	"errors"
 	"slices"
 	"time"
 
 	"mosix/internal/abi"
 	"mosix/internal/kern"
+	"mosix/internal/mem"
 	"mosix/internal/procfs"
 )
 
@@ -32,6 +34,11 @@ func (t *Thread) mustEnter() bool {
 		mask = args[3]
 	case abi.SysEpollPwait, abi.SysEpollPwait2:
 		mask = args[4]
+		// PTRACE_DETACH marks the thread as if it had a signal. The call clears that mark only if it
+		// changes the mask. Otherwise it would fail with EINTR.
+		if mask != 0 && t.isOwnMask(mem.Addr(mask)) {
+			return false
+		}
 	case sysPselect6:
 		mask = args[5]
 	default:
@@ -39,6 +46,17 @@ func (t *Thread) mustEnter() bool {
 	}
 	// This holds even if no signal is pending: one can arrive before the thread gets a processor.
 	return abi.IsRestart(int64(t.Regs.RAX)) && int64(t.Regs.RAX) != -abi.ERestartBlock && mask != 0
+}
+
+// isOwnMask reports whether the signal set at this address is the thread's normal mask.
+func (t *Thread) isOwnMask(at mem.Addr) bool {
+	var set [8]byte
+	_, err := t.Proc.ReadMemory(at, set[:])
+	if err != nil {
+		return false
+	}
+	unblockable := abi.SigBit(abi.SIGKILL) | abi.SigBit(abi.SIGSTOP)
+	return binary.LittleEndian.Uint64(set[:])|unblockable == t.Mask|unblockable
 }
 
 // ignored returns the mask of the unblocked signals that the thread ignores, explicitly or by

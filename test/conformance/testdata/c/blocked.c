@@ -425,6 +425,21 @@ CASE(epoll_wait_its_time)
 	end_pipe();
 }
 
+CASE(epoll_pwait_its_time_with_any_mask)
+{
+	int e = (int)OK(epoll_create1(EPOLL_CLOEXEC));
+	struct epoll_event ev;
+	sigset_t mask;
+	OK(sigprocmask(SIG_BLOCK, NULL, &mask));
+	EQ(epoll_pwait(e, &ev, 1, wait_ms(), &mask), 0);
+	sigaddset(&mask, SIGKILL); /* the kernel ignores this one */
+	struct timespec t = in_ms(wait_ms());
+	EQ(syscall(SYS_epoll_pwait2, e, &ev, 1, &t, &mask, 8), 0);
+	sigaddset(&mask, SIGUSR1);
+	EQ(epoll_pwait(e, &ev, 1, wait_ms(), &mask), 0);
+	close(e);
+}
+
 CASE(epoll_wait_is_not_ended_by_ignored_signals)
 {
 	make_pipe();
