@@ -603,19 +603,44 @@ static void *waits_in_read(void *r)
 	return NULL;
 }
 
+static volatile sig_atomic_t before_read;
+
+/* notes_place is like note. It also notes whether the thread was about to make the call read. */
+static void notes_place(int sig, siginfo_t *si, void *context)
+{
+	const greg_t *r = ((ucontext_t *)context)->uc_mcontext.gregs;
+	before_read = r[REG_RAX] == SYS_read && memcmp((void *)r[REG_RIP], "\x0f\x05", 2) == 0;
+	note(sig, si, context);
+}
+
+/* kill_in_read sends SIGUSR1 when t waits in read, and waits for the handler. */
+static void kill_in_read(pthread_t t)
+{
+	seen = 0;
+	ask_friend(WISH_CALL, 0, 0, reader, -1); /* the friend answers when the thread waits in read */
+	nap(wait_ms());
+	EQ(pthread_kill(t, SIGUSR1), 0);
+	while (seen == 0)
+		nap(1);
+}
+
 CASE(pthread_kill_interrupts_that_thread)
 {
+	static int misses;
+	struct sigaction a = {.sa_sigaction = notes_place, .sa_flags = SA_SIGINFO};
 	pthread_t t;
 	int r = -1;
 	make_pipe();
-	caught(SIGUSR1, 0);
+	OK(sigaction(SIGUSR1, &a, NULL));
 	reader = 0;
 	EQ(pthread_create(&t, NULL, waits_in_read, &r), 0);
 	while (reader == 0)
 		nap(1);
-	ask_friend(WISH_CALL, 0, 0, reader, -1); /* the friend answers when the thread waits in read */
-	nap(wait_ms());
-	EQ(pthread_kill(t, SIGUSR1), 0);
+	kill_in_read(t);
+	/* After any stop, Linux can run a handler just before it repeats the call: see decision 0009. That is rare. */
+	if (before_read && moving && ++misses == 1)
+		kill_in_read(t);
+	IS(!before_read, "the signal has not ended the read");
 	EQ(pthread_join(t, NULL), 0);
 	EQ(r, EINTR);
 	EQ(seen, SIGUSR1);
