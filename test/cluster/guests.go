@@ -66,6 +66,22 @@ func (c *Cluster) Innermost(node id.Node, pid int) (int, error) {
 	return strconv.Atoi(strings.TrimSpace(out))
 }
 
+// InSandbox returns the PID on node of the process that has the PID own in the sandbox of launcher. It looks
+// only along the chain of first children.
+func (c *Cluster) InSandbox(node id.Node, launcher, own int) (int, error) {
+	const script = `p=%d
+		until grep -Eq '^NSpid:\s[0-9]+\s%d$' /proc/$p/status; do
+			set -- $(cat /proc/$p/task/$p/children)
+			p=${1:?the sandbox has no such process}
+		done
+		echo $p`
+	out, err := c.Shell(node, Root, fmt.Sprintf(script, launcher, own))
+	if err != nil {
+		return 0, err
+	}
+	return strconv.Atoi(strings.TrimSpace(out))
+}
+
 // KillGuests kills the keepers and guests of node, as a restart would. They are the processes in PID
 // namespaces other than the node's. The death of a keeper ends its guest, which may then be gone already.
 func (c *Cluster) KillGuests(node id.Node) error {

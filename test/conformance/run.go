@@ -191,7 +191,7 @@ func (r *Runner) moveAbout(ctx context.Context, p *process, mode Mode) (pid, mov
 		}
 	}
 	if r.Launcher != nil { // the program may see another PID
-		if pid, err = r.Cluster.Innermost(r.Home, p.launched); err != nil {
+		if pid, err = r.Cluster.InSandbox(r.Home, p.launched, pid); err != nil {
 			return 0, 0, err
 		}
 	}
