@@ -61,7 +61,7 @@ func TestPatchesApply(t *testing.T) {
 	eachFault(t, "file:", func(t *testing.T, f oldFault) { f.overlay(t) })
 }
 
-// TestFaults: fresh seeds find each fault within a minute, and its kept script shows it.
+// TestFaults: fresh seeds find each fault, and its kept script shows it.
 func TestFaults(t *testing.T) {
 	soak.Only(t, "faults")
 	eachFault(t, "file:", func(t *testing.T, f oldFault) {
@@ -79,9 +79,9 @@ func TestFaults(t *testing.T) {
 	})
 }
 
-// search lets fresh seeds find the fault.
+// search lets 60,000 fresh seeds find the fault. They take about a minute on an idle processor.
 func (f oldFault) search(t *testing.T, name string) {
-	out := goOutput("MOSIX_SOAK_DURATION=1m", "test", f.overlay(t), "-vet=off", "-count=1", "-v", "-run=TestFreshSeeds", "./test/order")
+	out := goOutput("MOSIX_SOAK_DURATION=9m", "test", f.overlay(t), "-vet=off", "-count=1", "-v", "-run=TestFreshSeeds", "./test/order", "-most-seeds=60000")
 	found := regexp.MustCompile(`found: broken.*|\d+ seeds in .*`).FindAllString(out, -1)
 	t.Log(found)
 	if len(found) != 2 {

@@ -3,6 +3,7 @@ package order
 import (
 	"flag"
 	"fmt"
+	"math"
 	"os"
 	"path/filepath"
 	"runtime/debug"
@@ -17,9 +18,10 @@ import (
 )
 
 var (
-	rewrite  = flag.Bool("rewrite", false, "TestManual and TestFaults write their files")
-	staySeed = flag.Uint64("stay", 0, "the only seed that TestStays runs")
-	scripts  = flag.String("scripts", "testdata/*.script", "the files that TestScripts runs")
+	rewrite   = flag.Bool("rewrite", false, "TestManual and TestFaults write their files")
+	staySeed  = flag.Uint64("stay", 0, "the only seed that TestStays runs")
+	mostSeeds = flag.Uint64("most-seeds", math.MaxUint64, "TestFreshSeeds ends after so many seeds")
+	scripts   = flag.String("scripts", "testdata/*.script", "the files that TestScripts runs")
 )
 
 func TestMain(m *testing.M) {
@@ -112,7 +114,7 @@ func TestFreshSeeds(t *testing.T) {
 	first, n, began := soak.Seed(t)<<32, uint64(0), time.Now()
 	defer func() { t.Logf("%d seeds in %v", n, time.Since(began).Round(time.Second/10)) }()
 	var x *Search
-	for d := soak.Duration(t); time.Since(began) < d; n++ {
+	for d := soak.Duration(t); time.Since(began) < d && n < *mostSeeds; n++ {
 		if n%100_000 == 0 { // limits its memory
 			x = NewSearch(first + n)
 		}
