@@ -620,8 +620,8 @@ static void kill_in_read(pthread_t t)
 	ask_friend(WISH_CALL, 0, 0, reader, -1); /* the friend answers when the thread waits in read */
 	nap(wait_ms());
 	EQ(pthread_kill(t, SIGUSR1), 0);
-	while (seen == 0)
-		nap(1);
+	while (seen == 0) /* the signal must come without a further call of its sender */
+		__builtin_ia32_pause();
 }
 
 CASE(pthread_kill_interrupts_that_thread)
