@@ -174,16 +174,17 @@ func (jc *jobCommands) Arrival(_ context.Context, asker control.Asker, req api.A
 	e := api.Event{Kind: api.EventRehome, PID: p.PID, Home: jc.name, UID: asker.UID, Text: fmt.Sprintf("%s has moved here for good", p)}
 	jc.event(e)
 	jc.spawn(func() {
-		for ended := false; !ended; {
+		summary, ended := "", false
+		for !ended {
 			select {
 			case <-jc.ctx.Done():
 				return
 			case <-jc.tick.After(time.Second):
 			}
-			h, err := jc.past.History(p.PID)
-			if ended = err != nil || h.End != nil; h.End != nil {
-				e.Private = ". " + h.End.Summary
-			}
+			summary, ended = jc.past.EndOf(p)
+		}
+		if summary != "" {
+			e.Private = ". " + summary
 		}
 		e.Text = fmt.Sprintf("%s, which had moved here for good, has ended", p)
 		jc.event(e)

@@ -172,6 +172,23 @@ func (r *Past) History(pid id.HomePID) (control.History, error) {
 	return out, nil
 }
 
+// EndOf reports whether p has ended, also if another process has its PID now. summary says how; it is
+// empty if the history of p is forgotten.
+func (r *Past) EndOf(p id.Process) (summary string, ended bool) {
+	r.NoticeEnds()
+	h := &r.histories
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	j := h.log.Find(p)
+	switch {
+	case j == nil:
+		return "", true
+	case j.End == nil:
+		return "", false
+	}
+	return j.End.Summary, true
+}
+
 // EndedJobs returns the jobs that have ended, as in api.Ended. A pid of 0 selects all.
 func (r *Past) EndedJobs(pid id.HomePID) (all []control.History) {
 	r.NoticeEnds()

@@ -47,3 +47,23 @@ func TestSavedJob(t *testing.T) {
 		t.Errorf("hiding has changed the record: %+v", h)
 	}
 }
+
+// The end of a job is still told after another process has got its PID, and also a history.
+func TestEndOfAfterReuseOfPID(t *testing.T) {
+	st, err := procfs.Default.Stat(os.Getpid())
+	if err != nil {
+		t.Fatal(err)
+	}
+	present := id.Process{Home: "n1", PID: id.HomePID(os.Getpid()), Start: st.Start}
+	earlier := present
+	earlier.Start--
+	r := Open(t.TempDir(), slog.New(slog.DiscardHandler))
+	r.Arrived(earlier, "/earlier")
+	r.Arrived(present, "/present")
+	if summary, ended := r.EndOf(earlier); !ended || !strings.HasPrefix(summary, "It ended on n1") {
+		t.Errorf("the earlier process: %q, %t", summary, ended)
+	}
+	if summary, ended := r.EndOf(present); ended {
+		t.Errorf("the present process has ended: %q", summary)
+	}
+}
