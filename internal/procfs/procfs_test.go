@@ -67,7 +67,7 @@ func TestParseStatus(t *testing.T) {
 		State: 'S', TGID: 41, PID: 41, TracerPID: 9, UID: IDs{1000, 0, 0, 1000}, GID: IDs{1, 2, 3, 4}, Groups: []uint32{4, 24, 1000}, NSPID: []int{41, 7},
 		HasVM: true, VMPeakBytes: 5004 << 10, VMRSSBytes: 2008 << 10, HugetlbBytes: 2048 << 10,
 		SigPnd: 1, ShdPnd: 2, SigBlk: 0x10000, SigIgn: 1 << 63, SigCgt: 0x14002,
-		Caps: Caps{Permitted: 0x1fffeffffff, Effective: 0x400}, Seccomp: 2, Filters: 3, ThreadFeatures: "shstk", Umask: 0o22, NoNewPrivs: true,
+		Caps: Caps{Permitted: 0x1fffeffffff, Effective: 0x400}, Seccomp: 2, Filters: 3, ThreadFeatures: "shstk", Umask: 0o22, NoNewPrivs: true, Yields: 12,
 	}
 	if !reflect.DeepEqual(s, want) {
 		t.Errorf("got  %+v\nwant %+v", s, want)

@@ -72,6 +72,9 @@ type Syscall struct {
 	PC   uint64 // instruction pointer; 0 if the thread is running
 }
 
+// Runs reports whether the thread is running or runnable. The kernel does not show its call then.
+func (s Syscall) Runs() bool { return s.PC == 0 }
+
 // ParseSyscall parses /proc/PID/task/TID/syscall.
 func ParseSyscall(b []byte) (Syscall, error) {
 	c := Syscall{Call: Call{NR: abi.NoCall}}

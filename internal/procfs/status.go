@@ -50,6 +50,7 @@ type Status struct {
 	ThreadFeatures string
 	Umask          uint32
 	NoNewPrivs     bool
+	Yields         uint64 // how often the thread has gone to sleep or stopped
 }
 
 // OwnBytes returns the private memory of the process, also that in swap space.
@@ -79,6 +80,8 @@ func ParseStatus(b []byte) (Status, error) {
 			st.Umask = uint32(s.octal())
 		case "NoNewPrivs":
 			st.NoNewPrivs = s.uint() != 0
+		case "voluntary_ctxt_switches":
+			st.Yields = s.uint()
 		case "Tgid":
 			st.TGID = int(s.uint())
 		case "Pid":

@@ -3,12 +3,9 @@ package ferry
 import (
 	"errors"
 	"log/slog"
-	"slices"
-	"syscall"
 
 	"mosix/internal/abi"
 	"mosix/internal/kern"
-	"mosix/internal/procfs"
 	"mosix/internal/seccomp"
 	"mosix/internal/stub"
 	"mosix/internal/tracer"
@@ -17,39 +14,6 @@ import (
 
 // ErrBusy means that a process could notice a stop at this moment.
 var ErrBusy = errors.New("the process could notice a stop now")
-
-// continued lists the calls that go on after a stop, by the kernel or by a Holder.
-var continued = []uint64{
-	abi.SysWait4, syscall.SYS_WAITID, abi.SysFutex, abi.SysRestartSyscall,
-	abi.SysPoll, abi.SysPpoll, syscall.SYS_SELECT, syscall.SYS_PSELECT6,
-	abi.SysEpollWait, abi.SysEpollPwait, abi.SysEpollPwait2,
-	abi.SysNanosleep, abi.SysClockNanosleep, abi.SysPause, abi.SysRtSigsuspend, abi.SysRtSigtimedwait,
-	abi.SysRead, syscall.SYS_READV, abi.SysRecvfrom,
-	abi.SysWrite, abi.SysWritev, abi.SysSendto, abi.SysSendmsg,
-	syscall.SYS_ACCEPT, syscall.SYS_ACCEPT4, syscall.SYS_FLOCK, syscall.SYS_FCNTL,
-	syscall.SYS_SEMOP, syscall.SYS_SEMTIMEDOP,
-}
-
-// ToleratesStop reports whether each thread of process pid runs, or sleeps in a call that goes on after a stop.
-func ToleratesStop(pid int) bool {
-	tids, err := procfs.Default.Tasks(pid)
-	return err == nil && !slices.ContainsFunc(tids, func(tid int) bool { return noticesStop(pid, tid) })
-}
-
-func noticesStop(pid, tid int) bool {
-	st, err := procfs.Default.TaskStat(pid, tid)
-	if err != nil {
-		return false // the thread has ended
-	}
-	if st.State != 'R' && st.State != 'S' {
-		return true
-	}
-	c, in, _ := tracer.InCall(pid, tid) // in is false after an error
-	if in && c.NR == abi.SysRecvmsg {
-		return c.Args[2]&syscall.MSG_WAITALL != 0
-	}
-	return in && !slices.Contains(continued, c.NR)
-}
 
 // CountChildren maps a page of counts (see package thaw) into process pid, which runs at home. With
 // that page the process sees the CPU time that its children use on other nodes. CountChildren does
