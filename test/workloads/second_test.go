@@ -9,10 +9,13 @@ import (
 	"os/exec"
 	"path/filepath"
 	"slices"
+	"strings"
 	"time"
 
 	"mosix/internal/id"
+	"mosix/internal/image"
 	"mosix/lab"
+	"mosix/migrator/eligible"
 	"mosix/node/api"
 	"mosix/test/cluster"
 	"mosix/test/vm"
@@ -67,13 +70,19 @@ func moveOf(m machine, pid int, to, home id.Node) error {
 		switch {
 		case r.Result == api.ResultMoved, to == home && len(r.Refusals) == 1 && r.Refusals[0].What == "already-there":
 			return nil
-		case try < mostFailures && r.Result == api.ResultFailed, try < 20 && len(r.Refusals) == 1 && r.Refusals[0].What == "moving":
+		case try < mostFailures && r.Result == api.ResultFailed, try < 20 && len(r.Refusals) == 1 && isMomentary(r.Refusals[0]):
 			fmt.Printf("repeating the move of %d to %s: %s %v %s\n", pid, to, r.Result, r.Refusals, r.Error)
 			time.Sleep(between)
 		default:
 			return fmt.Errorf("the move to %s: %s %v %s", to, r.Result, r.Refusals, r.Error)
 		}
 	}
+}
+
+// isMomentary reports whether a refusal holds only for a moment: the process is moving, or it is in its
+// handler of SIGSEGV, which blocks that signal.
+func isMomentary(r image.Refusal) bool {
+	return r.What == "moving" || r.What == eligible.CPUFeature && strings.HasPrefix(r.Evidence, "SigBlk:")
 }
 
 // boot replaces a node of c, whose agent was stopped, by a machine with another kernel. It waits
