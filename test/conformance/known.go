@@ -11,7 +11,7 @@ var moved = []Mode{Moving}
 // known lists all known faults by the names of their cases. Each of them must show, if necessary
 // with slow moves (see provoke). When you fix one, remove its line.
 var known = map[string]fault{
-	"self/stat_counts_processor_time": {modes: moved, why: "/proc at home does not count CPU time used on other nodes, and no call can add to that count"},
+	"self/stat_rounds_each_time_once": {modes: moved, why: "/proc/self/stat rounds the CPU time at home and that on other nodes separately"},
 	"self/others_see_the_process":     {modes: moved, why: "/proc shows a frozen process as stopped and traced, for some milliseconds: only ptrace gets its registers"},
 }
 

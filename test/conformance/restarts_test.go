@@ -24,7 +24,7 @@ type excuse struct {
 // knownAfterRestart lists the cases that show an open fault of docs/checkpoint-reference.md. Each must show
 // it, if necessary at further moments. When you fix one, remove its line.
 var knownAfterRestart = map[string]excuse{
-	"self/stat_counts_processor_time": {check: "ticks of 10 ms"},
+	"self/stat_rounds_each_time_once": {check: "ms by rounding"},
 	"self/others_see_the_process":     {check: "of another process shows", whileSaved: true},
 
 	// In the namespaces of a restart, the job has no_new_privs, and process 1 belongs to its user.
