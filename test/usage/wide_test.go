@@ -80,7 +80,7 @@ func startPinned(t *testing.T, o lab.Options) login {
 	o.Policy = "default"
 	u := userOn(t, cluster.Start(t, withNewTools(t, o)), "n1")
 	for node, cpu := range map[id.Node]int{"n1": 0, "n2": 1, "n3": 1} {
-		u.root().on(node).run(fmt.Sprintf("for pid in $(pgrep .); do taskset -apc %d $pid || [ ! -e /proc/$pid ]; done", cpu))
+		u.root().on(node).run(fmt.Sprintf("for tid in $(ps -eLo tid=); do taskset -pc %d $tid || [ ! -e /proc/$tid ]; done", cpu))
 	}
 	u.expect("nproc", 0, `^1$`)
 	return u
