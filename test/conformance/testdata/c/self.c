@@ -155,7 +155,7 @@ CASE(stat_counts_processor_time)
 	long before = ticks_in_stat();
 	work(80);
 	long ticks = ticks_in_stat() - before;
-	long least = away ? 4 : 6; /* stat_rounds_each_time_once has that known fault */
+	long least = moving ? 4 : 6; /* stat_rounds_each_time_once has that known fault */
 	IS(ticks >= least && ticks < 60, "%ld ticks of 10 ms after 80 ms of work", ticks);
 }
 
