@@ -22,6 +22,7 @@ var Reasons = map[string]string{
 	"openat":  "it opens a file of /proc that shows the guest's own memory, such as /proc/self/maps",
 	"futex":   "it waits until a time of CLOCK_REALTIME, and the clocks of home and host differ by more than 1 ms",
 	"kill":    "it has several threads, and sends its own process a signal that could arrive late on the host",
+	"mlock":   "it locks memory, as libgcrypt does while it is loaded",
 	"madvise": "its advice would take time of the host's kernel",
 }
 
