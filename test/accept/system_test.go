@@ -27,9 +27,9 @@ var systemScenes = []struct {
 	{"boot", (*scene).boot},
 	{"desktop", (*scene).desktop},
 	{"unit", (*scene).unit},
-	{"limits", (*scene).limits},
 	{"sleep", (*scene).sleep},
 	{"night", (*scene).night},
+	{"limits", (*scene).limits}, // no sleep may follow: see vm.Node.PowerOnWithTwoCPUs
 	{"power cut", (*scene).powerCut},
 	{"shutdown", (*scene).shutdown},
 }
@@ -116,6 +116,7 @@ func (s *scene) limits() error {
 	const second = "/sys/devices/system/cpu/cpu1/online"
 	in := "cd /sys/fs/cgroup/mosix-" + string(s.host.Name) + "; "
 	return inTurn(
+		s.host.PowerOff, s.isHome, s.host.PowerOnWithTwoCPUs, s.leave,
 		do(s.host, "systemctl daemon-reload; systemd-run --wait -p CPUQuota=50% -p MemoryMax=64M true"),
 		prints(s.host, in+"cat cpu.max memory.high cpu.weight.nice", `^20000 20000\n16777216\n1[89]$`),
 		prints(s.host, in+"cat */cgroup.procs | xargs ps -o comm=", `(?m)^work-chain$`),

@@ -33,7 +33,7 @@ type Pair struct {
 	dir   string
 }
 
-// Node is a machine of a Pair. It has the ordinary user user1, and a second processor that is offline.
+// Node is a machine of a Pair. It has the ordinary user user1, and one processor.
 type Node struct {
 	*VM  // nil while the power is off
 	Name id.Node
@@ -109,7 +109,7 @@ func (p *Pair) assemble(ctx context.Context, names [2]string, programs []string)
 		name := fmt.Sprint("n", i+1)
 		p.Nodes[i] = &Node{Name: id.Node(name), ctx: ctx, options: Options{
 			Hostname: name, Address: fmt.Sprintf("10.77.0.%d/24", i+1), Cable: os.NewFile(uintptr(cable[i]), "cable"),
-			CPU: Emulated, CPUs: 2, MiB: 1024, Disk: filepath.Join(p.dir, name),
+			CPU: Emulated, MiB: 1024, Disk: filepath.Join(p.dir, name),
 			Programs: map[string]string{}, Files: map[string][]byte{
 				"/root/mosix.deb": deb,
 				// The default of 5 s would be a time limit for an emulated machine.
@@ -327,5 +327,15 @@ func (n *Node) PowerCut() error {
 // PowerOn boots a machine whose power is off, and returns when systemd has started all services.
 func (n *Node) PowerOn() (err error) {
 	n.VM, err = Boot(n.options, patience)
+	return err
+}
+
+// PowerOnWithTwoCPUs is like PowerOn, but adds an offline processor until the power is off again. The
+// machine must not sleep with it. After a wakeup, qemu 7.2 can leave that processor spinning in the
+// firmware, which makes the first one many times slower.
+func (n *Node) PowerOnWithTwoCPUs() (err error) {
+	o := n.options
+	o.CPUs = 2
+	n.VM, err = Boot(o, patience)
 	return err
 }
