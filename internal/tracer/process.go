@@ -68,8 +68,7 @@ type Thread struct {
 	taken    int           // length of Stash at the last call of Taken
 	ownTraps []abi.Siginfo // the program's own SIGTRAPs that arrived during injected calls
 
-	Halted   bool // the process is stopped by a signal (group-stop)
-	HaltedBy int  // that signal
+	Halted bool // the process is stopped by a signal (group-stop)
 
 	filter      *seccomp.Filter // valid if filterRead is set
 	filterRead  bool
@@ -368,7 +367,7 @@ func (t *Thread) awaitStop(late time.Time) error {
 		p.checkLeader()
 		return err
 	}
-	t.stopped, t.Halted, t.HaltedBy = true, s.Kind == GroupStop, s.Signal
+	t.stopped, t.Halted = true, s.Kind == GroupStop
 	if t.TID == t.Proc.PID {
 		t.Proc.single = kern.Threads(t.TID) == 1
 	}

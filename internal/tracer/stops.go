@@ -162,25 +162,46 @@ func (t *Thread) throughCall(r abi.Regs, forbidden bool) (abi.Regs, error) {
 // its registers and mask. The kernel restarts an interrupted call only from the second kind of
 // stop.
 func (t *Thread) leaveCall() error {
+	if _, err := t.interruptAgain(); err != nil {
+		return err
+	}
+	return t.settle()
+}
+
+// interruptAgain continues the held thread to a PTRACE_INTERRUPT stop. It executes no instruction.
+func (t *Thread) interruptAgain() (Stop, error) {
 	if err := kern.Interrupt(t.TID); err != nil {
-		return gone(err)
+		return Stop{}, gone(err)
 	}
 	for sig := 0; ; {
 		if err := kern.Cont(t.TID, sig); err != nil {
-			return gone(err)
+			return Stop{}, gone(err)
 		}
 		s, err := t.wait(nil)
-		if err != nil {
-			return err
-		}
-		if s.Kind != SignalStop {
-			return t.settle()
+		if err != nil || s.Kind != SignalStop {
+			return s, err
 		}
 		if err := t.keepSignal(); err != nil {
-			return err
+			return s, err
 		}
 		sig = t.takeStop()
 	}
+}
+
+// StopSignal returns the signal by which the process is stopped now, or 0. Unlike Halted, it counts
+// a SIGSTOP or SIGCONT that took effect after the tracer's stop. All threads must be held, and
+// the region must be mapped.
+func (p *Process) StopSignal() (int, error) {
+	for _, t := range p.Held() { // a thread takes a pending SIGSTOP on its way to the call
+		if _, err := t.MustBatch("getpid", []stub.Call{NewCall(abi.SysGetpid)}); err != nil {
+			return 0, err
+		}
+	}
+	s, err := p.Leader().interruptAgain()
+	if err != nil || s.Kind != GroupStop {
+		return 0, err
+	}
+	return s.Signal, nil
 }
 
 // event handles a ptrace event of an injected call. It stores the ID of a new thread or process in

@@ -77,9 +77,7 @@ func (s *saver) describe(order []int) (_ *checkpoint.Job, err error) {
 			p.CoreFilter = strings.TrimSpace(string(filter))
 			files.judgeLookups(m, p.FDs)
 			p.LoginUID = checkpoint.LoginUIDOf(pid)
-			if l := m.P.Leader(); l.Halted {
-				p.StopSignal = l.HaltedBy
-			}
+			p.StopSignal = m.stoppedBy
 		}
 		job.Processes = append(job.Processes, p)
 	}

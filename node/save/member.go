@@ -34,6 +34,8 @@ type member struct {
 	frozen bool
 	shared bool         // it had its parent's memory just before it was opened, as after vfork
 	rings  []image.Area // set by Capture; their content is in Job.Rings
+
+	stoppedBy int // the signal that has stopped it, or 0; set when the whole job is frozen
 }
 
 var errReplaced = errors.New("it has executed another program, or changed its rights; try again")
@@ -162,7 +164,7 @@ func (m *member) Capture() (image.Process, error) {
 	if err != nil {
 		return img, err
 	}
-	img.Stopped = m.P.Leader().Halted
+	img.Stopped = m.stoppedBy != 0
 	img.Areas = m.view.Advise(img.Areas, m.P.PID, m.P.Region.Range(), true, true)
 	m.rings = slices.DeleteFunc(slices.Clone(img.Areas), func(a image.Area) bool { return !a.IsRing() })
 	img.Areas = slices.DeleteFunc(img.Areas, image.Area.IsRing)

@@ -237,6 +237,11 @@ func (s *saver) cut() (*checkpoint.Job, error) {
 	if err = errors.Join(err, atFreeze.Hit()); err != nil {
 		return nil, err
 	}
+	for _, m := range s.members { // only now can none of them stop or continue another
+		if m.stoppedBy, err = m.P.StopSignal(); err != nil {
+			return nil, err
+		}
+	}
 	s.sink.members = s.members
 	job, err := s.describe(order)
 	if err != nil {

@@ -181,6 +181,39 @@ func TestRestart(t *testing.T) {
 		u.run("mosixctl migrate " + u.detach(pid) + " n2; touch go")
 		u.await("cat out", `^done$`)
 	})
+	// A signal that is sent just before the freeze takes effect only after it.
+	scene("stopped-or-continued-in-freeze", func(u login) {
+		const point = "checkpoint-after-freeze"
+		const family = `/usr/bin/python3 -c 'import os, signal, sys, threading, time
+child = os.fork()
+if child == 0:
+    threading.Thread(target=signal.pause).start()
+    open("child", "w").write(str(os.getpid()))
+    signal.pause()
+while not os.path.exists("child") or not os.path.getsize("child"): time.sleep(0.01)
+if sys.argv[1] == "CONT":
+    os.kill(child, signal.SIGSTOP)
+    os.waitpid(child, os.WUNTRACED)
+open("ready", "w")
+while not os.path.exists("go"): time.sleep(0.01)
+status = os.waitpid(child, os.WUNTRACED | os.WCONTINUED)[1]
+print("STOP" if os.WIFSTOPPED(status) else "CONT" if os.WIFCONTINUED(status) else status)
+os.kill(child, signal.SIGKILL)' `
+		for _, signal := range []string{"STOP", "CONT"} {
+			u.run("rm -rf child ready go out saved")
+			pid := u.begin(family + signal)
+			check(u.t, u.c.Arm("n1", point+" block"))
+			u.run("(mosixctl checkpoint --stop " + pid + " saved; echo end) >said 2>&1 &")
+			wait.For(u.t, point, func() bool { return u.c.Hit("n1", point) })
+			u.run("kill -" + signal + " $(cat child)")
+			check(u.t, u.c.Disarm("n1"))
+			u.await("cat said", `(?s)^Saved 2 processes.*end$`)
+			u.awaitEnd(pid)
+			u.detach(pid)
+			u.run("touch go")
+			u.await("cat out", signal+"$")
+		}
+	})
 	scene("two-at-once", func(u login) {
 		const point = "checkpoint-after-round"
 		pid := u.begin("touch stop5; " + counter)

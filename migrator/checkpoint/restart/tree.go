@@ -453,16 +453,17 @@ func (t *tree) finishParent() error {
 // run lets the job run. The children begin first, so that none is still traced when its parent signals it.
 func (t *tree) run() error {
 	err := t.parent.Leader().Release()
-	for i, m := range slices.Backward(t.members) {
-		p := &t.job.Processes[i]
-		stops := t.staysStopped(p)
-		if stops {
+	for i, m := range t.members { // before any process runs, whose SIGCONT this would undo
+		if p := &t.job.Processes[i]; t.staysStopped(p) {
 			err = cmp.Or(err, syscall.Kill(m.P.PID, stopSignal(p, m.P.PID)))
 		}
+	}
+	for i, m := range slices.Backward(t.members) {
+		p := &t.job.Processes[i]
 		if e := m.P.ReleaseAll(); !errors.Is(e, tracer.ErrGone) { // its first thread may end it at once
 			err = cmp.Or(err, e)
 		}
-		if stops && p.StopSeen {
+		if t.staysStopped(p) && p.StopSeen {
 			err = cmp.Or(err, takeStop(t.members[p.Parent].P.Leader(), m.P.PID, p.PID))
 		}
 	}
