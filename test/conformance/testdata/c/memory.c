@@ -794,16 +794,19 @@ CASE(limit_of_address_space_is_exact)
 	OK(getrlimit(RLIMIT_AS, &was));
 	char b[8192], *at;
 	IS(slurp("/proc/self/status", b, sizeof b) > 0 && (at = strstr(b, "\nVmSize:")) != NULL);
-	l.rlim_cur = (rlim_t)(atol(at + 8) + 65536) << 10;
+	long used = atol(at + 8);
+	l.rlim_cur = (rlim_t)(used + 65536) << 10;
 	l.rlim_max = was.rlim_max;
 	OK(setrlimit(RLIMIT_AS, &l));
+	if (getenv("CASE_PAUSED") != NULL) /* most checkpoints should come under the limit */
+		nap(5);
 	size_t n = 65536 << 10;
 	void *p = mmap(NULL, n, PROT_READ, MAP_PRIVATE | MAP_ANONYMOUS, -1, 0);
 	ERR(mmap(NULL, 65536 << 10, PROT_READ, MAP_PRIVATE | MAP_ANONYMOUS, -1, 0) == MAP_FAILED ? -1 : 0, ENOMEM);
 	OK(setrlimit(RLIMIT_AS, &was));
 	if (p == MAP_FAILED) {
 		char *now = slurp("/proc/self/status", b, sizeof b) > 0 ? strstr(b, "\nVmSize:") : NULL;
-		IS(p != MAP_FAILED, "%zu KiB more do not fit under a limit of %llu KiB, of which %ld are used", n >> 10, (unsigned long long)l.rlim_cur >> 10, now ? atol(now + 8) : 0);
+		IS(p != MAP_FAILED, "%zu KiB more do not fit under the limit; VmSize has grown by %ld KiB", n >> 10, now ? atol(now + 8) - used : 0);
 	}
 	OK(munmap(p, n));
 }
