@@ -29,6 +29,9 @@ var knownAfterRestart = map[string]excuse{
 
 	"memory/limit_of_address_space_is_exact": {check: "has grown by 20 KiB"},
 
+	"sockets/unix_names":            {check: "peer.sun_path is"},
+	"sockets/unix_peer_credentials": {check: "u.pid is"},
+
 	// In the namespaces of a restart, the job has no_new_privs, and process 1 belongs to its user.
 	"identity/flags_of_prctl":                     {check: "PR_GET_NO_NEW_PRIVS, 0, 0, 0, 0) is 1"},
 	"identity/no_new_privs_of_the_process_itself": {check: "PR_GET_NO_NEW_PRIVS, 0, 0, 0, 0) is 1"},

@@ -42,6 +42,9 @@ func (t *tree) allWarnings() []string {
 	for _, sentence := range Unavoidable(t.job) {
 		t.warn(sentence)
 	}
+	if names := lostNames(t.job.Sockets); len(names) > 0 {
+		t.warn("The job's connections to " + Few(names) + " work, but have lost their names, and SO_PEERCRED shows another process for them.")
+	}
 	if t.grant.withholds() {
 		t.warn("This checkpoint does not list the job's rights, so its processes of root have no capabilities; mosixctl restart --my-rights gives them yours.")
 	}
@@ -77,6 +80,18 @@ func (t *tree) warnOfProcess(p *checkpoint.Process, pid int) {
 			t.warn("If the job has watched " + string(x.Path) + " with F_NOTIFY, it gets no further signals for that.")
 		}
 	}
+}
+
+// lostNames returns the names of the connected Unix sockets, each once. A restart makes these with socketpair.
+func lostNames(sockets []checkpoint.Socket) (names []string) {
+	for _, s := range sockets {
+		connected := !s.Lone && s.Backlog == 0
+		if s.Domain == syscall.AF_UNIX && connected && s.Address != "" {
+			names = append(names, string(s.Address))
+		}
+	}
+	slices.Sort(names)
+	return slices.Compact(names)
 }
 
 // startTimeReaders are the libraries that know a process by its PID and its start time.

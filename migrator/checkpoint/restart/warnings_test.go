@@ -1,6 +1,8 @@
 package restart
 
 import (
+	"slices"
+	"syscall"
 	"testing"
 
 	"mosix/migrator/checkpoint"
@@ -20,5 +22,20 @@ func TestWarnsOfStartTimes(t *testing.T) {
 		if len(got) != x.warnings {
 			t.Errorf("%+v: %q", x, got)
 		}
+	}
+}
+
+func TestOnlyUnixConnectionsLoseNames(t *testing.T) {
+	got := lostNames([]checkpoint.Socket{
+		{Domain: syscall.AF_UNIX, Address: "/tmp/server"},
+		{Domain: syscall.AF_UNIX}, // a client, or an end of a socketpair
+		{Domain: syscall.AF_UNIX, Address: "@abstract"},
+		{Domain: syscall.AF_UNIX, Address: "/tmp/server"},
+		{Domain: syscall.AF_UNIX, Address: "/tmp/listener", Backlog: 1},
+		{Domain: syscall.AF_UNIX, Address: "/tmp/datagrams", Lone: true},
+		{Domain: syscall.AF_INET, Address: "127.0.0.1:80"},
+	})
+	if want := []string{"/tmp/server", "@abstract"}; !slices.Equal(got, want) {
+		t.Errorf("got %q, want %q", got, want)
 	}
 }

@@ -84,6 +84,9 @@ CASE(datagrams_keep_their_borders)
 	close(s[1]);
 }
 
+/* A case looks at a connection so often that a move or a checkpoint is likely to find it open. */
+enum { LOOKS = 200 };
+
 CASE(unix_names)
 {
 	struct sockaddr_un a = {.sun_family = AF_UNIX}, b;
@@ -98,16 +101,34 @@ CASE(unix_names)
 	OK(connect(c, (struct sockaddr *)&a, sizeof a));
 	int s = (int)OK(accept4(l, (struct sockaddr *)&b, &n, SOCK_CLOEXEC));
 	EQ(n, sizeof(sa_family_t));
-	n = sizeof b;
-	OK(getpeername(c, (struct sockaddr *)&b, &n));
-	SAME(b.sun_path, scratch);
+	for (int i = 0; i < LOOKS; i++) {
+		struct sockaddr_un peer = {0};
+		n = sizeof peer;
+		OK(getpeername(c, (struct sockaddr *)&peer, &n));
+		SAME(peer.sun_path, scratch);
+	}
 	ERR(connect(c, (struct sockaddr *)&a, sizeof a), EISCONN);
-	struct ucred u;
-	n = sizeof u;
-	OK(getsockopt(c, SOL_SOCKET, SO_PEERCRED, &u, &n));
-	EQ(u.pid, me);
-	EQ(u.uid, geteuid());
-	EQ(u.gid, getegid());
+	close(s), close(c), close(l);
+	OK(unlink(scratch));
+}
+
+CASE(unix_peer_credentials)
+{
+	struct sockaddr_un a = {.sun_family = AF_UNIX};
+	snprintf(a.sun_path, sizeof a.sun_path, "%s", scratch);
+	int l = (int)OK(socket(AF_UNIX, SOCK_STREAM | SOCK_CLOEXEC, 0)), c = (int)OK(socket(AF_UNIX, SOCK_STREAM | SOCK_CLOEXEC, 0));
+	OK(bind(l, (struct sockaddr *)&a, sizeof a));
+	OK(listen(l, 1));
+	OK(connect(c, (struct sockaddr *)&a, sizeof a));
+	int s = (int)OK(accept4(l, NULL, NULL, SOCK_CLOEXEC));
+	for (int i = 0; i < LOOKS; i++) {
+		struct ucred u;
+		socklen_t n = sizeof u;
+		OK(getsockopt(c, SOL_SOCKET, SO_PEERCRED, &u, &n));
+		EQ(u.pid, me);
+		EQ(u.uid, geteuid());
+		EQ(u.gid, getegid());
+	}
 	close(s), close(c), close(l);
 	OK(unlink(scratch));
 }
