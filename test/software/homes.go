@@ -24,6 +24,12 @@ var Reasons = map[string]string{
 	"kill":    "it has several threads, and sends its own process a signal that could arrive late on the host",
 	"mlock":   "it locks memory, as libgcrypt does while it is loaded",
 	"madvise": "its advice would take time of the host's kernel",
+	"shmget":  "it uses System V shared memory, which Open MPI tries out at its start",
+	"shmat":   "as shmget",
+	"shmctl":  "as shmget",
+	"shmdt":   "as shmget",
+
+	"pkey_alloc": "it asks for a protection key, as Node.js does at its start",
 }
 
 // Unlisted returns the calls in homes that are not in Reasons.
