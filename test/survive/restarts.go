@@ -18,7 +18,14 @@ func Saved() []Program {
 def f(n): return sum(i * i % n for i in range(1000000))
 with m.Pool(3) as p:
     for x in p.imap(f, range(1, int(sys.argv[1]))): print(x, flush=True)`
-	return append(slices.Clone(Programs),
+	programs := slices.Clone(Programs)
+	for i, p := range programs {
+		// These must outlast their checkpoint, which is large and competes with their threads for the processor.
+		if p.Name == "java" || p.Name == "ffmpeg" {
+			programs[i].size *= 6
+		}
+	}
+	return append(programs,
 		Program{"pool", "python3", Python + " -V", "python3", 100, "", Python + " -c '" + pool + "' $N >out", "cat out"},
 		Program{"pipeline", "xz-utils", "xz -V", "xz", 900_000, "", "seq $N | sed s/1/one/ | xz -T1 | tee packed | sha256sum >out; echo end >>out", "cat out; sha256sum packed"},
 	)
