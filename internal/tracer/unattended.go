@@ -75,11 +75,12 @@ func (p *Process) findEpilogue() bool {
 }
 
 // Unfinished reports whether the held thread is still in a call that a dead agent has injected, because
-// its process is stopped or frozen. Then only the epilogue has the program's registers.
+// its process is stopped or frozen. Then only the epilogue or the rescuer has the program's registers and mask.
 func (t *Thread) Unfinished() bool {
 	p, at := t.Proc, mem.Addr(t.Regs.RIP)
 	return p.findEpilogue() && at >= p.epilogueAt && at < p.epilogueAt+endBytes ||
-		at >= p.Region.At(p.Code.At.Batch) && at < p.Region.At(p.Code.At.BatchEnd)
+		at >= p.Region.At(p.Code.At.Batch) && at < p.Region.At(p.Code.At.BatchEnd) ||
+		t.awaitsRescue()
 }
 
 // epilogue returns the machine code of the epilogue. The code makes a system call and keeps the

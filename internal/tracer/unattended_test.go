@@ -40,6 +40,9 @@ func dieInjecting(how string) error {
 			return err
 		}
 		p.Unattended = true
+		if how == "step" {
+			return dieStepping(p)
+		}
 		l, err := p.Seize(pid)
 		if err != nil {
 			return err
