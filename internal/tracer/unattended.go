@@ -24,6 +24,9 @@ const syscallSize = 2
 // endBytes is the space reserved for the epilogue, before the SpareBytes.
 const endBytes = 256
 
+// ReservedBytes is how many bytes at the end of the vDSO this package overwrites.
+const ReservedBytes = SpareBytes + endBytes
+
 // end says how an injected call ends.
 type end struct {
 	at   mem.Addr // address at which the thread stops; 0: after one instruction
@@ -67,8 +70,8 @@ func (t *Thread) putEpilogue() (e end, ok bool) {
 // findEpilogue sets p.epilogueAt, and reports whether the vDSO has room there.
 func (p *Process) findEpilogue() bool {
 	if p.epilogueAt == 0 {
-		if hi, err := p.vdsoEnd(SpareBytes + endBytes); err == nil {
-			p.epilogueAt = hi - SpareBytes - endBytes
+		if hi, err := p.vdsoEnd(ReservedBytes); err == nil {
+			p.epilogueAt = hi - ReservedBytes
 		}
 	}
 	return p.epilogueAt != 0

@@ -174,7 +174,8 @@ func CountChildren(p *tracer.Process) error {
 	if p.Leader() == nil {
 		return errors.New("the first thread has ended")
 	}
-	return showCounts(p, Counts{})
+	_, err := showCounts(p, Counts{})
+	return err
 }
 
 // KeepChildren stores c in the shadow's region g, for the next agent. It uses the keeper's part of the

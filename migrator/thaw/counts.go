@@ -61,10 +61,11 @@ type countEntry struct {
 	// answered that system call once. The Fresh fields are reset to 0 when home may have counted
 	// more CPU time.
 	ID, Fresh, TimesID, TimesFresh, ClockID, ClockFresh uint32
-	_                                                   uint64
-	Run, User, Sys, MinFlt, MajFlt, MaxRSS              uint64 // same meaning as in image.Usage
-	UserMicros, SysMicros                               uint64
-	Ticks                                               [4]uint64 // same layout as struct tms
+	// In a page of counts, ClockID, ClockFresh and these two are a thread's entry for the vDSO's hook.
+	Seconds, Nanos                         uint32
+	Run, User, Sys, MinFlt, MajFlt, MaxRSS uint64 // same meaning as in image.Usage
+	UserMicros, SysMicros                  uint64
+	Ticks                                  [4]uint64 // same layout as struct tms
 }
 
 const (
@@ -126,44 +127,44 @@ func (e *countEntry) usage() image.Usage {
 var errNoSites = errors.New("found no instructions that call getrusage or times")
 
 // showCounts makes getrusage and times add the counts c in a stopped process at home. It creates
-// the page of counts if there is none.
-func showCounts(p *tracer.Process, c Counts) error {
+// the page of counts if there is none, and returns its address.
+func showCounts(p *tracer.Process, c Counts) (mem.Addr, error) {
 	clock, err := clockOf(p.PID)
 	if err != nil {
-		return err
+		return 0, err
 	}
 	as, err := areasOf(p)
 	if err != nil {
-		return err
+		return 0, err
 	}
 	sites, err := countSites(p, as, c.files)
 	if err != nil {
-		return err
+		return 0, err
 	}
 	const spare = 64 // extra entries, for threads that the process has in later moves
 	need := uint64(countThreadsOff + (len(c.Threads)+1)*binary.Size(countEntry{}))
 	if need > mostCounts-3*mem.PageSize { // two pages for spare entries, one for rounding up
-		return fmt.Errorf("process %d has too many threads to count their CPU time: %d", p.PID, len(c.Threads))
+		return 0, fmt.Errorf("process %d has too many threads to count their CPU time: %d", p.PID, len(c.Threads))
 	}
 	at, have := findCounts(p.PID, as)
 	before := at
 	if at == 0 || have.Size < need || have.Version != countVersion {
 		if at != 0 { // the old page must not use the region of an earlier host
 			if err := writeHost(p.PID, at, 0, 0); err != nil {
-				return err
+				return 0, err
 			}
 		}
 		if have.Size = (need + uint64(spare*binary.Size(countEntry{})) + mem.PageSize - 1) &^ (mem.PageSize - 1); len(sites) == 0 {
-			return errNoSites
+			return 0, errNoSites
 		}
 		if at, err = mapNear(p, as, sites, have.Size); err != nil {
-			return err
+			return 0, err
 		}
 	}
 	var old Children
 	if int(have.PID) == procfs.Default.Inner(p.PID) {
 		if old, _, err = readChildren(p.PID, before); err != nil {
-			return err
+			return 0, err
 		}
 	}
 	if c.Children == nil {
@@ -173,18 +174,18 @@ func showCounts(p *tracer.Process, c Counts) error {
 	}
 	b, err := countsOf(at, procfs.Default.Inner(p.PID), clock, have.Size, sites, c)
 	if err != nil {
-		return err
+		return 0, err
 	}
 	if _, err := p.WriteMemory(at, b); err != nil {
-		return fmt.Errorf("write the counts of process %d: %w", p.PID, err)
+		return 0, fmt.Errorf("write the counts of process %d: %w", p.PID, err)
 	}
 	for i, s := range sites {
 		jump := s.Jump(at + countJumpsOff + mem.Addr(i)*countJumpSize)
 		if _, err := p.WriteMemory(s.At, jump); err != nil {
-			return fmt.Errorf("patch a system call of process %d to use its page of counts: %w", p.PID, err)
+			return 0, fmt.Errorf("patch a system call of process %d to use its page of counts: %w", p.PID, err)
 		}
 	}
-	return nil
+	return at, nil
 }
 
 // ownClock returns the offset of clock_gettime in this kernel's vDSO.
@@ -231,7 +232,8 @@ func PlantCounts(p *tracer.Process, shared bool) error {
 	if shared {
 		return nil
 	}
-	return showCounts(p, Counts{})
+	_, err = showCounts(p, Counts{})
+	return err
 }
 
 // writeHost sets countPage.Away and Region in the page of counts at a.
@@ -292,11 +294,19 @@ func countsOf(at mem.Addr, pid int, clock mem.Addr, size uint64, sites []libc.Si
 	b = append(b, make([]byte, countChildrenOff-len(b))...)
 	b = append(b, children...)
 	for tid, u := range c.Threads {
-		if b, err = binary.Append(b, le, entryOf(tid, u)); err != nil {
+		e := entryOf(tid, u)
+		e.ClockID, e.Seconds, e.Nanos = uint32(tid), uint32(u.Run/1e9), uint32(u.Run%1e9)
+		if b, err = binary.Append(b, le, e); err != nil {
 			return nil, err
 		}
 	}
 	return append(b, make([]byte, int(size)-len(b))...), nil
+}
+
+// threadsOfCounts returns the table of threads in the page of counts at address page.
+func threadsOfCounts(page mem.Addr) hookThreads {
+	const clockIDOff = 16 // offset of countEntry.ClockID
+	return hookThreads{at: page + countThreadsOff + clockIDOff, stride: 1 << countShift}
 }
 
 // findCounts finds the page of counts of a process. The address is 0 if the process has no such

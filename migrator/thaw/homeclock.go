@@ -64,13 +64,25 @@ func findHook(vdso []byte) (h cpuHook, err error) {
 
 const (
 	hookCodeSize  = 192
-	hookEntrySize = 24 // PID or TID, seconds, nanoseconds
+	hookEntrySize = 16 // PID or TID, unused, seconds, nanoseconds
 )
+
+// hookThreads is a table of threads for the hook. An entry with the TID 0 ends it.
+type hookThreads struct {
+	at     mem.Addr
+	stride uint32 // distance between two entries, in bytes
+}
+
+// threadsIn returns the table in the vDSO that begins at base. It has room for a few threads only,
+// so it serves just processes without a page of counts.
+func (h cpuHook) threadsIn(base mem.Addr) hookThreads {
+	return hookThreads{at: base + mem.Addr(h.pad+hookCodeSize+hookEntrySize), stride: hookEntrySize}
+}
 
 // code returns the hook's machine code for offset pad of a vDSO that begins at base. The table of
 // CPU times follows the code. After h.ask, it uses only registers that a system call changes, and no
 // stack. So a thread that is stopped in it can restart at the site.
-func (h cpuHook) code(base mem.Addr) []byte {
+func (h cpuHook) code(base mem.Addr, threads hookThreads) []byte {
 	var b []byte
 	labels := map[string]int{}
 	type jump struct {
@@ -81,9 +93,9 @@ func (h cpuHook) code(base mem.Addr) []byte {
 	emit := func(c ...byte) { b = append(b, c...) }
 	label := func(n string) { labels[n] = len(b) }
 	jcc := func(op byte, to string) { emit(op, 0); jumps = append(jumps, jump{len(b) - 1, to}) }
-	table := func(off int) { // movabs $table, %r11
+	table := func(at mem.Addr) { // movabs $at, %r11
 		emit(0x49, 0xbb)
-		b = binary.LittleEndian.AppendUint64(b, uint64(base)+uint64(h.pad+hookCodeSize+off))
+		b = binary.LittleEndian.AppendUint64(b, uint64(at))
 	}
 	const je, jne, jns, jl, jmp = 0x74, 0x75, 0x79, 0x7c, 0xeb
 
@@ -114,7 +126,7 @@ func (h cpuHook) code(base mem.Addr) []byte {
 	label("process")
 	emit(0xb8, 0x27, 0, 0, 0, 0x0f, 0x05) // getpid
 	label("isProcess")
-	table(0)
+	table(base + mem.Addr(h.pad+hookCodeSize))
 	emit(0x41, 0x3b, 0x03) // cmp (%r11), %eax
 	jcc(je, "add")
 	jcc(jmp, "good")
@@ -124,17 +136,19 @@ func (h cpuHook) code(base mem.Addr) []byte {
 	label("thread")
 	emit(0xb8, 0xba, 0, 0, 0, 0x0f, 0x05) // gettid
 	label("find")
-	table(hookEntrySize)
+	table(threads.at)
+	emit(0xb9) // mov $stride, %ecx
+	b = binary.LittleEndian.AppendUint32(b, threads.stride)
 	label("next")
 	emit(0x41, 0x83, 0x3b, 0x00) // cmpl $0, (%r11)
 	jcc(je, "good")
 	emit(0x41, 0x3b, 0x03) // cmp (%r11), %eax
 	jcc(je, "add")
-	emit(0x49, 0x83, 0xc3, hookEntrySize) // add $24, %r11
+	emit(0x49, 0x01, 0xcb) // add %rcx, %r11
 	jcc(jmp, "next")
 	label("add")
-	emit(0x49, 0x8b, 0x43, 0x08, 0x48, 0x01, 0x06)       // mov 8(%r11), %rax; add %rax, (%rsi)
-	emit(0x49, 0x8b, 0x43, 0x10, 0x48, 0x03, 0x46, 0x08) // mov 16(%r11), %rax; add 8(%rsi), %rax
+	emit(0x41, 0x8b, 0x43, 0x08, 0x48, 0x01, 0x06)       // mov 8(%r11), %eax; add %rax, (%rsi)
+	emit(0x41, 0x8b, 0x43, 0x0c, 0x48, 0x03, 0x46, 0x08) // mov 12(%r11), %eax; add 8(%rsi), %rax
 	emit(0x48, 0x3d, 0x00, 0xca, 0x9a, 0x3b)             // cmp $1000000000, %rax
 	jcc(jl, "store")
 	emit(0x48, 0x2d, 0x00, 0xca, 0x9a, 0x3b, 0x48, 0xff, 0x06) // sub $1000000000, %rax; incq (%rsi)
@@ -157,17 +171,18 @@ func (h cpuHook) jump() []byte {
 }
 
 // table returns the table that follows the hook's code. It has an entry for the process, entries
-// for as many threads as fit, and a final empty entry.
+// for as many threads as fit before the tracer's bytes, and a final empty entry.
 func (h cpuHook) table(m *image.Process) []byte {
 	var b []byte
 	entry := func(n uint32, ns uint64) {
 		b = binary.LittleEndian.AppendUint64(b, uint64(n))
-		b = binary.LittleEndian.AppendUint64(b, ns/1e9)
-		b = binary.LittleEndian.AppendUint64(b, ns%1e9)
+		b = binary.LittleEndian.AppendUint32(b, uint32(ns/1e9))
+		b = binary.LittleEndian.AppendUint32(b, uint32(ns%1e9))
 	}
 	entry(uint32(m.PID), m.Away.Run)
+	room := h.room + tracer.SpareBytes - tracer.ReservedBytes - hookCodeSize
 	for i := range m.Threads {
-		if u := m.Threads[i].Away; u.Run > 0 && len(b)+2*hookEntrySize <= h.room-hookCodeSize {
+		if u := m.Threads[i].Away; u.Run > 0 && len(b)+2*hookEntrySize <= room {
 			entry(uint32(m.Threads[i].TID), u.Run)
 		}
 	}
@@ -193,12 +208,13 @@ func showUsage(p *tracer.Process, m *image.Process, c Counts) error {
 			c.Threads[int(m.Threads[i].TID)] = u
 		}
 	}
-	return errors.Join(showClock(p, m), showCounts(p, c))
+	page, err := showCounts(p, c)
+	return errors.Join(err, showClock(p, m, page))
 }
 
 // showClock installs the hook in the vDSO, so that the CPU-time clocks include the time used on
-// other nodes.
-func showClock(p *tracer.Process, m *image.Process) error {
+// other nodes. page is the address of the page of counts, or 0.
+func showClock(p *tracer.Process, m *image.Process, page mem.Addr) error {
 	h, err := ownHook()
 	if err != nil {
 		return err
@@ -215,8 +231,12 @@ func showClock(p *tracer.Process, m *image.Process) error {
 	if !bytes.Equal(now, h.ask) && !bytes.Equal(now, jump) {
 		return fmt.Errorf("process %d has changed its vDSO", p.PID)
 	}
+	threads := h.threadsIn(r.Start)
+	if page != 0 {
+		threads = threadsOfCounts(page)
+	}
 	code := make([]byte, hookCodeSize)
-	copy(code, h.code(r.Start))
+	copy(code, h.code(r.Start, threads))
 	if _, err := p.WriteMemory(r.Start+mem.Addr(h.pad), append(code, h.table(m)...)); err != nil {
 		return err
 	}
@@ -274,6 +294,6 @@ func fillHook(p *tracer.Process, vdso foundVDSO) error {
 	if err != nil {
 		return nil // no hook fits this vDSO, so no process has one
 	}
-	_, err = p.WriteMemory(vdso.at.Start+mem.Addr(h.pad), h.code(vdso.at.Start))
+	_, err = p.WriteMemory(vdso.at.Start+mem.Addr(h.pad), h.code(vdso.at.Start, h.threadsIn(vdso.at.Start)))
 	return err
 }

@@ -11,6 +11,7 @@ import (
 	"mosix/internal/feature"
 	"mosix/internal/image"
 	"mosix/internal/mem"
+	"mosix/internal/tracer"
 )
 
 // TestHookIsCode disassembles the hook. All of its code is valid, its jumps stay within it or lead
@@ -19,7 +20,7 @@ func TestHookIsCode(t *testing.T) {
 	h, err := ownHook()
 	feature.Unless(t, err)
 	const base = mem.Addr(0x7ffc00000000)
-	code := h.code(base)
+	code := h.code(base, h.threadsIn(base))
 	if len(code) > hookCodeSize || h.room < hookCodeSize+3*hookEntrySize {
 		t.Fatalf("%d bytes of code, room for %d", len(code), h.room)
 	}
@@ -62,7 +63,7 @@ func TestHookIsCode(t *testing.T) {
 // TestHookFits: the hook has room for the longest call that findClockCall accepts.
 func TestHookFits(t *testing.T) {
 	h := cpuHook{site: 100, pad: 1000, ask: make([]byte, longestClockCall)}
-	if n := len(h.code(0)); n > hookCodeSize {
+	if n := len(h.code(0, h.threadsIn(0))); n > hookCodeSize {
 		t.Errorf("%d bytes of code", n)
 	}
 }
@@ -76,11 +77,11 @@ func TestHookTable(t *testing.T) {
 	}
 	h := cpuHook{room: 1000}
 	b := h.table(&m)
-	if len(b) > h.room-hookCodeSize || !bytes.Equal(b[len(b)-hookEntrySize:], make([]byte, hookEntrySize)) {
+	if hookCodeSize+len(b)+tracer.ReservedBytes > h.room+tracer.SpareBytes || !bytes.Equal(b[len(b)-hookEntrySize:], make([]byte, hookEntrySize)) {
 		t.Fatalf("%d bytes: %x", len(b), b)
 	}
 	le := binary.LittleEndian
-	if le.Uint64(b) != 10 || le.Uint64(b[8:]) != 3 || le.Uint64(b[16:]) != 500_000_000 || le.Uint64(b[24:]) != 11 || le.Uint64(b[40:]) != 1 {
+	if le.Uint64(b) != 10 || le.Uint32(b[8:]) != 3 || le.Uint32(b[12:]) != 500_000_000 || le.Uint64(b[16:]) != 11 || le.Uint32(b[28:]) != 1 {
 		t.Errorf("%x", b[:48])
 	}
 }

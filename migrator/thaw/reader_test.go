@@ -74,7 +74,9 @@ func countTwice(p *tracer.Process, child int) error {
 	if err := p.SeizeAll(); err != nil {
 		return err
 	}
-	err := errors.Join(showCounts(p, Counts{}), showCounts(p, c))
+	_, errEmpty := showCounts(p, Counts{})
+	_, err := showCounts(p, c)
+	err = errors.Join(errEmpty, err)
 	if err == nil && !HasCounts(p.PID) {
 		return errors.New("the second page of counts is not found")
 	}

@@ -76,6 +76,7 @@ func Table() []Workload {
 		c("identity", "ids, limits and scheduling"),
 		c("objects", "descriptors of every kind"),
 		c("cputime", "CPU time of its own"),
+		c("threadclocks", "CPU time of many threads"),
 		{Name: "goruntime", Kind: "Go runtime", Uses: []string{"goruntime"}, Line: "work-goruntime SECONDS STOP", Stops: true},
 		{Name: "python", Kind: "python3", Uses: []string{"python.py"}, Line: "work-python.py SECONDS STOP", Stops: true},
 		{Name: "shell", Kind: "shell", Uses: []string{"shell.sh"}, Line: "work-shell.sh SECONDS STOP", Stops: true},
