@@ -41,6 +41,10 @@ type signal struct {
 	passed bool // another thread could not queue it
 	atHome bool // it is queued only after the move home
 	own    bool // a thread of the guest has sent it: see kill.go
+
+	// A queued signal for the process may in truth be for the thread that has got it at home. Home cannot tell,
+	// because it does not know the current masks: see thaw.Directed. That thread gets it, unless it blocks it.
+	preferred id.HomePID
 }
 
 func (s *signal) bit() uint64 { return abi.SigBit(s.info.Signo()) }
@@ -130,6 +134,9 @@ func (m *Machine) Signal(b wire.SignalBody, cores bool) {
 	m.heard = b.Number
 	m.events.Note("signal", b.TID, id.Seq(b.Number), int64(b.Info.Signo()))
 	s := signal{Target: Target{b.TID, b.Info.Code() != abi.SITkill && !b.Directed}, info: b.Info}
+	if s.Process && b.Info.Code() == abi.SIQueue && b.TID != m.leader {
+		s.preferred = b.TID
+	}
 	if m.halted && b.Info.Signo() == abi.SIGCONT { // a SIGSTOP to the guest now would discard this signal
 		m.halted, m.haltKnown = false, false
 	}
@@ -246,21 +253,30 @@ func (m *Machine) confirmSignals() {
 	}
 }
 
-// receiver chooses the thread for the process's signal s, if its handler lacks SA_RESTART. Otherwise it returns 0.
-// The kernel would choose a thread that runs, and could end any of its calls with EINTR: see kill.go.
+// receiver chooses the thread for the process's signal s, or returns 0 to leave that to the kernel. It chooses if s
+// has a preferred thread, or if its handler lacks SA_RESTART. The kernel would then choose a thread that runs, and
+// could end any of its calls with EINTR: see kill.go.
 func (m *Machine) receiver(h Held, s *signal) id.HomePID {
+	if m.accepts(h, m.byTID[s.preferred], s) {
+		return s.preferred
+	}
 	if len(m.threads) == 1 || m.process.Signals(h.TID).Caught&^m.restarts&s.bit() == 0 {
 		return 0
 	}
 	for _, t := range slices.Concat([]*thread{m.byTID[m.leader], m.byTID[h.TID]}, m.threads) {
-		if t == nil { // it has ended
-			continue
-		}
-		if t.tid == h.TID && *h.Mask&s.bit() == 0 || m.process.Signals(t.tid).Blocked&s.bit() == 0 {
+		if m.accepts(h, t, s) {
 			return t.tid
 		}
 	}
 	return 0
+}
+
+// accepts reports whether t does not block s. t is nil if the thread has ended.
+func (m *Machine) accepts(h Held, t *thread, s *signal) bool {
+	if t == nil {
+		return false
+	}
+	return t.tid == h.TID && *h.Mask&s.bit() == 0 || m.process.Signals(t.tid).Blocked&s.bit() == 0
 }
 
 // wayOf reports whether h can queue s, and whether it does so for the process. If si_code names the kernel, kill

@@ -14,8 +14,9 @@ import (
 // whole process. The thread has received that signal. The siginfo shows the answer only for tgkill.
 // For POSIX timers and descriptors, Directed asks the kernel. The kernel has no answer for a queued
 // signal (SI_QUEUE). Such a signal counts as directed if the first thread would have received a
-// signal for the whole process. It does not if another process has sent it and the thread blocks it
-// in the guest: it could then wait for ever, and sigqueue(3) cannot name a thread.
+// signal for the whole process. It does not if another process has sent it and the thread blocked it
+// in its last call: it could then wait for ever, and sigqueue(3) cannot name a thread. That mask may
+// be outdated, so the host and Enqueue still give the signal to that thread if it accepts it.
 func Directed(pid, tid int, g *region.Region, si *abi.Siginfo) bool {
 	fd, ready := si.ReadyFD()
 	switch code := si.Code(); {

@@ -725,6 +725,30 @@ CASE(another_queues_to_a_thread)
 	deflt(SIGRTMIN + 2, 0);
 }
 
+static void *computes_until_its_own(void *told)
+{
+	*(volatile pid_t *)told = gettid_();
+	while (who == 0)
+		;
+	return NULL;
+}
+
+/* A new thread that makes no call has never told home that it accepts signals. */
+CASE(another_queues_to_a_computing_thread)
+{
+	pthread_t t;
+	volatile pid_t told = 0;
+	who = 0;
+	signal(SIGRTMIN + 2, notes_thread);
+	EQ(pthread_create(&t, NULL, computes_until_its_own, (void *)&told), 0);
+	while (told == 0)
+		nap(1);
+	ask_friend(WISH_QUEUE_TO, 20, SIGRTMIN + 2, told, -1);
+	EQ(pthread_join(t, NULL), 0);
+	EQ(who, told);
+	deflt(SIGRTMIN + 2, 0);
+}
+
 CASE(sigqueue_forges_only_for_oneself)
 {
 	siginfo_t si = {.si_signo = SIGUSR1, .si_code = SI_USER};
