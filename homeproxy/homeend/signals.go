@@ -88,6 +88,8 @@ func (m *Machine) Keep(s Signal) Signal {
 		e := ledger.Entry{Kind: ledger.Signal, Seq: id.Seq(s.Number), N: int64(s.Ticket), Data: s.Info[:]}
 		if s.Directed {
 			e.TID = s.TID
+		} else if s.Info.Code() == abi.SIQueue {
+			e.Size = int64(s.TID)
 		}
 		m.record(e)
 	}
@@ -101,6 +103,8 @@ func (m *Machine) restoreSignals() {
 		s := Signal{TID: m.leader, Directed: e.TID != 0, Ticket: uint32(e.N), Number: uint64(e.Seq)}
 		if copy(s.Info[:], e.Data); s.Directed {
 			s.TID = e.TID
+		} else if e.Size != 0 {
+			s.TID = id.HomePID(e.Size)
 		}
 		m.signals.last, m.signals.list = s.Number, append(m.signals.list, s)
 	}

@@ -59,7 +59,11 @@ func (s *signal) sharesQueue(x signal) bool {
 }
 
 func (s *signal) returned() wire.Returned {
-	return wire.Returned{TID: s.TID, Process: s.Process, Info: s.info}
+	r := wire.Returned{TID: s.TID, Process: s.Process, Info: s.info}
+	if s.Process && s.preferred != 0 {
+		r.TID = s.preferred
+	}
+	return r
 }
 
 // merges adds s to a signal in list, if the kernel would do so, and reports that.

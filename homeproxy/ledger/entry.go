@@ -24,7 +24,7 @@ const (
 	Held     Kind = 10 // TID, Seq: call Nr on FD, a File of Type, waits with Data and the offset N
 	Issued   Kind = 11 // thread TID, unless 0, makes the held call at Size; Seq is the count of its slot
 	Made     Kind = 12 // N bytes of the held call at Size are written; a negative N ends the call
-	Signal   Kind = 13 // the signal Data with the number Seq and the ticket N was sent to the host; TID 0: for the process
+	Signal   Kind = 13 // the signal Data with the number Seq and the ticket N was sent to the host; TID 0: for the process, or for the thread Size, which has received it
 	Returned Kind = 14 // the guest has given the signal Data back
 	Released Kind = 15 // the copy is given up, so all held calls are due
 	Exits    Kind = 16 // like Released; the process then ends with the wait status N

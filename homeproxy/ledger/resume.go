@@ -44,13 +44,11 @@ func (t *Takeover) Resume(p *image.Process, m homeproxy.Memory) (err error) {
 	for _, e := range t.Signals {
 		var si abi.Siginfo
 		copy(si[:], e.Data)
-		to := &p.Pending
 		if th := threadOf(p, e.TID); th != nil {
-			to = &th.Pending
-		} else if e.TID != 0 && si.Code() == abi.SITkill {
-			continue // its thread was never created
+			th.Pending = append(th.Pending, si)
+		} else if e.TID == 0 || si.Code() != abi.SITkill { // otherwise its thread was never created
+			p.AddSignal(si, id.HomePID(e.Size))
 		}
-		*to = append(*to, si)
 	}
 	for i := range p.Threads {
 		interrupt(p, &p.Threads[i])

@@ -89,3 +89,14 @@ func TestSignalEndsTransfer(t *testing.T) {
 		t.Errorf("the writer has %d signals and the result %d; %v", len(p.Threads[0].Pending), int64(p.Threads[0].Regs.RAX), err)
 	}
 }
+
+// A takeover gives a queued signal to the thread that has received it.
+func TestQueuedSignalKeepsItsThread(t *testing.T) {
+	p, take := waiting(abi.SysRead, 2, nil)
+	queued := []byte{breaks, 8: 0xff, 0xff, 0xff, 0xff} // SI_QUEUE is -1
+	take.Signals = []Entry{{Kind: Signal, Size: int64(p.Threads[1].TID), Data: queued}}
+	err := take.Resume(p, make(buffer, 2*mem.PageSize))
+	if err != nil || len(p.Threads[1].Pending) != 1 || len(p.Pending) != 0 {
+		t.Errorf("the thread has %d signals, and the process %d: %v", len(p.Threads[1].Pending), len(p.Pending), err)
+	}
+}

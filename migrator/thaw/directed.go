@@ -16,7 +16,7 @@ import (
 // signal (SI_QUEUE). Such a signal counts as directed if the first thread would have received a
 // signal for the whole process. It does not if another process has sent it and the thread blocked it
 // in its last call: it could then wait for ever, and sigqueue(3) cannot name a thread. That mask may
-// be outdated, so the host and Enqueue still give the signal to that thread if it accepts it.
+// be outdated, so the host and image.Process.AddSignal still give the signal to that thread if it accepts it.
 func Directed(pid, tid int, g *region.Region, si *abi.Siginfo) bool {
 	fd, ready := si.ReadyFD()
 	switch code := si.Code(); {

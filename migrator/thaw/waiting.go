@@ -4,6 +4,7 @@ import (
 	"slices"
 
 	"mosix/internal/abi"
+	"mosix/internal/id"
 	"mosix/internal/image"
 	"mosix/internal/region"
 	"mosix/internal/tracer"
@@ -21,26 +22,14 @@ func Enqueue(p *tracer.Process, m *image.Process, recorded []region.Signal) {
 	for _, sig := range recorded {
 		i := slices.IndexFunc(m.Threads, func(th image.Thread) bool { return int(th.TID) == sig.TID })
 		switch {
-		case i > 0 && mayBeFor(m, i, &sig.Info):
-			m.Threads[i].Pending = append(m.Threads[i].Pending, sig.Info)
 		case !Directed(p.PID, sig.TID, p.Region, &sig.Info):
-			m.Pending = append(m.Pending, sig.Info)
+			m.AddSignal(sig.Info, id.HomePID(sig.TID))
 		case i >= 0:
 			m.Threads[i].Pending = append(m.Threads[i].Pending, sig.Info)
 		case sig.Info.Code() == abi.SIQueue: // the signal may have been sent to the process
 			m.Pending = append(m.Pending, sig.Info)
 		} // otherwise the target thread has ended, and the signal is dropped
 	}
-}
-
-// mayBeFor reports whether thread i of m must get the signal si, which it has received in the shadow.
-// A queued signal may be meant for it alone, and only the image has its current mask. The signal
-// must not overtake one that waits for the process.
-func mayBeFor(m *image.Process, i int, si *abi.Siginfo) bool {
-	if si.Code() != abi.SIQueue || m.Threads[i].Mask&abi.SigBit(si.Signo()) != 0 {
-		return false
-	}
-	return !slices.ContainsFunc(m.Pending, func(x abi.Siginfo) bool { return x.Signo() == si.Signo() })
 }
 
 // waitingFor collects the signals to queue, for each thread and for the process. The signals of

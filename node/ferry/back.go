@@ -399,9 +399,10 @@ func (t *backMember) Capture() (img image.Process, err error) {
 	if err != nil {
 		return img, err
 	}
+	img.Pending = shared
 	for _, s := range t.pending {
 		if s.Process {
-			shared = append(shared, s.Info)
+			img.AddSignal(s.Info, s.TID)
 			continue
 		}
 		for i := range img.Threads { // the signal of a thread that has ended is dropped
@@ -410,7 +411,7 @@ func (t *backMember) Capture() (img image.Process, err error) {
 			}
 		}
 	}
-	img.Pending = withoutStops(shared)
+	img.Pending = withoutStops(img.Pending)
 	for _, x := range p.Held() {
 		if err := kern.SetOptions(x.TID, p.Options); err != nil {
 			return img, err
