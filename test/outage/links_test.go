@@ -106,7 +106,8 @@ func TestLongerThanTheLease(t *testing.T) {
 	cluster.Parallel(t)
 	feature.Need(t, feature.PagemapScan)
 	// All memory must travel home. A protected guest sends only what its copy lacks.
-	c := linked(t, lab.Options{Name: "slow", Protect: unprotected, Configure: func(_ id.Node, c *config.Config) {
+	// The way out is shaped too: after 1 GB/s, the host would expect a freeze that is too short for precopy.
+	c := linked(t, lab.Options{Name: "slow", Protect: unprotected, Link: "gige", Configure: func(_ id.Node, c *config.Config) {
 		c.Lease, c.MoveLease = config.Duration(4*time.Second), config.Duration(3*time.Second)
 	}})
 	private, shared := scribble(t, c, "20 0 random"), scribble(t, c, "20 0 shared")
