@@ -133,6 +133,15 @@ func Accesses(r Request) bool {
 	return r.Nr == pread || r.Nr == preadv || r.Nr != nrLseek && ReachOf(r) == ReachesPosition
 }
 
+// ReadsContent returns the descriptor whose file r reads or maps. That can set the atime of the file.
+func ReadsContent(r Request) (fd int32, ok bool) {
+	if r.Nr == abi.SysMmap {
+		_, _, _, piece := PieceOf(r)
+		return int32(r.Args[4]), !piece && r.Args[3]&abi.MapAnonymous == 0
+	}
+	return int32(r.Args[0]), Accesses(r) && !(Reads(r.Nr) && r.Args[2] == 0)
+}
+
 // MayReopen reports whether r is an open that may reach a descriptor of the process, as /dev/stdin does.
 func MayReopen(r Request) bool {
 	const access, writeOnly = 3, 1

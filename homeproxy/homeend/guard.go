@@ -56,6 +56,7 @@ func (m *Machine) Protect(st Store, c Copy, strict bool, journal []ledger.Entry)
 		m.events.Note("release", 0, 0, 0)
 	}
 	m.guard = g
+	g.AssumeLook()
 	if g.Waits() {
 		g.wish.raise(Soon)
 	}

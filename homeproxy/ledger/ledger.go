@@ -19,6 +19,7 @@ type Ledger struct {
 	unanswered bool
 	swapped    bool           // entries has one of the kind Swaps
 	counted    bool           // it has one of the kind Counts
+	looked     bool           // see atime.go
 	wakes      map[int32]bool // the eventfds to which the process has written
 	since      interval
 	open       map[id.HomePID]Entry // the calls for which Ended is due
@@ -36,6 +37,7 @@ type interval struct {
 	born           map[id.HomePID]bool
 	events         []int32 // of the kinds Counts and Polls
 	shown, swapped bool
+	looked         bool
 }
 
 func newInterval() interval {
@@ -139,6 +141,7 @@ func (l *Ledger) Commit(cut int64) int64 {
 	l.cut, l.due, l.signals, l.appends, l.swapped, l.counted = cut, cut, 0, 0, false, false
 	l.entries = slices.DeleteFunc(l.entries, func(e Entry) bool { return e.At < cut })
 	l.inputs = nil
+	l.looked = l.since.looked
 	clear(l.roles)
 	for _, e := range l.entries {
 		l.tally(e)

@@ -24,6 +24,7 @@ type world struct {
 	shared  bool  // other processes share the positions
 	locked  bool  // the process has locks on all files
 	watched Event // other processes watch all files for these events
+	unread  bool  // a read sets the atime of any file
 }
 
 type opened struct {
@@ -44,7 +45,7 @@ func newWorld() *world {
 }
 
 func (w *world) clone() *world {
-	return &world{maps.Clone(w.fds), maps.Clone(w.files), w.shared, w.locked, w.watched}
+	return &world{maps.Clone(w.fds), maps.Clone(w.files), w.shared, w.locked, w.watched, w.unread}
 }
 
 func (w *world) Describe(fd int32) Descriptor {
@@ -71,6 +72,7 @@ func (w *world) undo(u Undo) {
 }
 
 func (w *world) Watched(_ int32, e Event) bool  { return w.watched&e != 0 }
+func (w *world) SetsAtime(int32) bool           { return w.unread }
 func (w *world) Watches() bool                  { return false }
 func (w *world) Alone(int32) bool               { return !w.shared }
 func (*world) Room(int32, Descriptor) int       { return 4 * mem.PageSize }

@@ -59,6 +59,8 @@ type Process interface {
 	Describe(fd int32) Descriptor
 	// Watched reports whether another process may get the event e of the file of fd.
 	Watched(fd int32, e Event) bool
+	// SetsAtime reports whether a read through fd would set the atime of its file.
+	SetsAtime(fd int32) bool
 	// Watches reports whether the process itself may watch any file.
 	Watches() bool
 	// Find returns File and Size of the file at a path.
@@ -139,6 +141,10 @@ func (l *Ledger) Sort(c Call, p Process) Verdict {
 		delete(l.wakes, fd)
 	}
 	reach := homeproxy.ReachOf(c.Request)
+	l.noteLook(c.Request, reach)
+	if l.showsInAtime(c, p) {
+		return Verdict{}
+	}
 	switch reach {
 	case homeproxy.ReachesNothing:
 		return makes(true)

@@ -89,6 +89,7 @@ func (k *kernel) Holds(e ledger.Entry) {
 
 // Forget implements homeend.Process.
 func (k *kernel) Forget(r homeproxy.Request) {
+	k.noteRead(r)
 	k.descriptors.Forget(r)
 	k.outlets.unlock(r)
 }

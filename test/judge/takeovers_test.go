@@ -36,6 +36,29 @@ func TestTakeovers(t *testing.T) {
 	})
 }
 
+// TestEarlyAtime: after a takeover, no stat shows the atime of a read that is still to come.
+func TestEarlyAtime(t *testing.T) {
+	c, disks := start(t, "on")
+	series{draw: drawAtime, scripts: 3, killEvery: 200 * time.Millisecond}.run(t, c, disks)
+}
+
+// drawAtime returns a script in which a guest sees an old atime, and then sets a new one.
+func drawAtime(seed ...int) script {
+	const start = `start disk=%s processes=2 watch=0 atime=1 read=0
+turn p0 repeat=1
+  open f1 d/e O_RDWR
+move p0 n2
+`
+	const round = `turn p0 repeat=1
+  pwrite f1 10 0
+turn p0 repeat=1
+  stat d/e 0
+  pread f1 1 0
+  compute 30000
+`
+	return parseScript(fmt.Sprintf(start, []string{"ext4", "tmpfs", "overlay"}[uint64(seed[0])%3]) + strings.Repeat(round, 20))
+}
+
 // drawRotation returns a script for testdata/rotation.c. Fifteen seeds in a row have each way to rotate
 // on each disk.
 func drawRotation(seed ...int) script {

@@ -181,6 +181,7 @@ func (x *things) Room(fd int32, d ledger.Descriptor) int {
 
 func (*things) Watched(fd int32, _ ledger.Event) bool  { return fd == fdWatched+2 }
 func (*things) Find([]byte) ledger.Descriptor          { return ledger.Descriptor{} }
+func (*things) SetsAtime(int32) bool                   { return false }
 func (*things) Watches() bool                          { return false }
 func (*things) Alone(int32) bool                       { return true }
 func (*things) RoomAtEnd(int32, ledger.Descriptor) int { return 1 << 20 }

@@ -44,8 +44,9 @@ class Job:
         if self.pid == 0:
             ctypes.CDLL(None).prctl(1, signal.SIGKILL)  # PR_SET_PDEATHSIG, for a scene that fails
             for fd in STEPS, TURNS:
-                with open(f"/proc/self/fd/{self.turns}") as f:
-                    os.dup2(f.fileno(), fd)
+                own = os.open(f"/proc/self/fd/{self.turns}", os.O_RDONLY | os.O_NOATIME)  # a new atime can force a copy
+                os.dup2(own, fd)
+                os.close(own)
             for step, _ in enumerate(body(), 1):
                 os.lseek(STEPS, step, os.SEEK_SET)
                 os.times()  # the host may have kept the lseek until this call
@@ -88,14 +89,22 @@ def save():
             f.write(f"new after {os.fstat(f.fileno()).st_size}")
         yield
 
-    write("state", "the old and longer state")
-    write("index", "old")
-    job = Job(body)
-    before = ask("forced")
-    job.step()
-    equal(job.end(signal.SIGKILL), -9)
-    equal(read("state"), "new after 0")
-    equal(ask("forced"), before)
+    def saves_in_time():
+        """Home asks for a copy once a file has been empty for 100 ms. So only a faster save can show that it forces none."""
+        write("state", "the old and longer state")
+        write("index", "old")
+        job = Job(body)
+        before = ask("forced")
+        began = time.monotonic()
+        job.step()
+        equal(job.end(signal.SIGKILL), -9)
+        in_time = time.monotonic() - began < 0.1
+        equal(read("state"), "new after 0")
+        if in_time:
+            equal(ask("forced"), before)
+        return in_time
+
+    until("a save takes less than 100 ms", saves_in_time)
 
 
 def killed():
