@@ -862,10 +862,10 @@ static long sends(long id, MAYBE int fd)
 }
 
 static long removes(long id, MAYBE int fd) { return semctl((int)id, 0, IPC_RMID); }
-static long posts(long q, MAYBE int fd)
+static long posts(MAYBE long arg, MAYBE int fd)
 {
-	char name[40];
-	snprintf(name, sizeof name, "/conformance.%ld", q);
+	char name[64];
+	snprintf(name, sizeof name, "/%s", unique);
 	mqd_t m = mq_open(name, O_WRONLY);
 	long r = mq_send(m, "posted", 7, 3);
 	mq_close(m);
@@ -910,13 +910,13 @@ CASE(msgrcv_waits_for_a_message)
 
 CASE(mq_receive_waits_for_a_message)
 {
-	char name[40], b[64] = "";
+	char name[64], b[64] = "";
 	unsigned prio = 0;
 	struct mq_attr at = {.mq_maxmsg = 2, .mq_msgsize = 64};
-	snprintf(name, sizeof name, "/conformance.%d", me);
+	snprintf(name, sizeof name, "/%s", unique);
 	mqd_t q = mq_open(name, O_RDWR | O_CREAT | O_EXCL, 0600, &at);
 	IS(q >= 0, "mq_open: errno %d", errno);
-	ask_later(4, wait_ms(), me);
+	ask_later(4, wait_ms(), 0);
 	EQ(mq_receive(q, b, sizeof b, &prio), 7);
 	EQ(prio, 3);
 	SAME(b, "posted");

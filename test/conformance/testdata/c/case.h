@@ -69,7 +69,8 @@ extern const struct one_role __start_roles[] __attribute__((weak)), __stop_roles
 
 static const char *case_name = "?";
 static char self_path[PATH_MAX]; /* this program's file */
-static char scratch[64]; /* unique name in /tmp */
+static char unique[48]; /* a name that no other case has */
+static char scratch[64]; /* that name in /tmp */
 static int away; /* it was moved before the case began */
 static int moving; /* it is moved all the time */
 static long rounds;
@@ -580,7 +581,9 @@ int main(int argc, char **argv)
 	if (n <= 0)
 		return 97;
 	self_path[n] = 0;
-	snprintf(scratch, sizeof scratch, "/tmp/conformance.%d", getpid());
+	/* A saved case keeps its files, while another one can get its PID. */
+	snprintf(unique, sizeof unique, "conformance.%d.%lld", getpid(), (long long)MONO);
+	snprintf(scratch, sizeof scratch, "/tmp/%s", unique);
 	if (argc == 2 && strcmp(argv[1], "list") == 0) {
 		for (const struct one_case *c = __start_cases; c < __stop_cases; c++)
 			puts(c->name);

@@ -608,7 +608,7 @@ CASE(sysv_memory_within_a_family)
 CASE(posix_shared_memory)
 {
 	char name[64];
-	snprintf(name, sizeof name, "/conformance.%d", me);
+	snprintf(name, sizeof name, "/%s", unique);
 	int fd = (int)OK(shm_open(name, O_RDWR | O_CREAT | O_EXCL, 0600));
 	OK(ftruncate(fd, PAGE));
 	volatile char *p = MAPPED(mmap(NULL, PAGE, PROT_READ | PROT_WRITE, MAP_SHARED, fd, 0));

@@ -136,7 +136,7 @@ CASE(unix_peer_credentials)
 CASE(abstract_names)
 {
 	struct sockaddr_un a = {.sun_family = AF_UNIX};
-	int k = snprintf(a.sun_path + 1, sizeof a.sun_path - 1, "conformance.%d", me);
+	int k = snprintf(a.sun_path + 1, sizeof a.sun_path - 1, "%s", unique);
 	socklen_t n = (socklen_t)(sizeof(sa_family_t) + 1 + (size_t)k);
 	int l = (int)OK(socket(AF_UNIX, SOCK_DGRAM | SOCK_CLOEXEC, 0)), c = (int)OK(socket(AF_UNIX, SOCK_DGRAM | SOCK_CLOEXEC, 0));
 	OK(bind(l, (struct sockaddr *)&a, n));
