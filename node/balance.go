@@ -127,6 +127,12 @@ func (b *balance) sample() {
 	b.agent.Measure(agent.Measured{Load: s.Load, Capacity: load.Capacity{CPUs: s.CPUs, Speed: s.Speed, Cores: s.Cores}, Period: s.Period, MemFree: s.MemFree, MemTotal: s.MemTotal}, now())
 }
 
+// periodLocked returns the length of the last period. The first sample has none, and the configured
+// length stands in.
+func (b *balance) periodLocked() time.Duration {
+	return cmp.Or(b.snap.Period, time.Duration(b.conf.Period))
+}
+
 // noticeEndsLocked tells b.agent which busy processes have ended since the last sample. It is
 // called before each decision, because the placement of a new process needs the current load.
 func (b *balance) noticeEndsLocked() {
@@ -210,16 +216,14 @@ func (b *balance) describe(s *metrics.Snapshot) {
 // unfit returns why the balancer does not consider a process. newly says that the process has just
 // started.
 func (b *balance) unfit(f eligible.Facts, newly bool) image.Refusals {
-	act := eligible.Activity{Period: time.Duration(b.conf.Period), Newly: newly}
+	act := eligible.Activity{Newly: newly}
 	for _, p := range b.processes() {
 		if p.PID == f.PID && p.Start == f.Stat.Start {
 			act.Ready, act.Last = p.Ready, p.ReadyLast
 		}
 	}
 	b.mu.Lock()
-	if b.snap.Period > 0 {
-		act.Period = b.snap.Period
-	}
+	act.Period = b.periodLocked()
 	b.mu.Unlock()
 	return eligible.Unfit(f, act, b.permits.balancerFor(f))
 }

@@ -39,7 +39,7 @@ func isNative(p id.Process) bool {
 // It passes the total to b.agent.
 func (b *balance) recount() (c agent.Present) {
 	b.mu.Lock()
-	recent := 2 * b.snap.Period
+	recent := 2 * b.periodLocked()
 	maps.DeleteFunc(b.begun, func(_ id.Process, at time.Time) bool { return time.Since(at) > recent })
 	ready := map[id.Process]float64{}
 	for p := range b.begun {
