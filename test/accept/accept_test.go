@@ -174,6 +174,8 @@ func TestJudgeMoves(t *testing.T) {
 	m := func(pid int, to id.Node, result string) api.Move {
 		return api.Move{PID: id.HomePID(pid), To: to, Result: result}
 	}
+	firstEnd := time.UnixMilli(1000)
+	late := api.Move{PID: 1, To: "n1", Result: "moved", EndedUnixMS: 2000}
 	for _, c := range []struct {
 		name  string
 		moves []api.Move
@@ -183,10 +185,11 @@ func TestJudgeMoves(t *testing.T) {
 		{"none", nil, true},
 		{"only refused", []api.Move{m(1, "n2", "refused")}, true},
 		{"home again", []api.Move{m(1, "n2", "moved"), m(1, "n1", "moved")}, true},
+		{"home again after an end", []api.Move{m(1, "n2", "moved"), late}, false},
 		{"back and forth", []api.Move{m(1, "n2", "moved"), m(1, "n3", "moved"), m(1, "n2", "moved")}, true},
 		{"many", []api.Move{m(1, "n2", "moved"), m(2, "n2", "moved"), m(3, "n2", "moved"), m(4, "n2", "moved")}, true},
 	} {
-		if figures, err := judgeMoves("n1", c.moves, 3, true); (err != nil) != c.bad {
+		if figures, err := judgeMoves("n1", c.moves, firstEnd, 3, true); (err != nil) != c.bad {
 			t.Errorf("%s: %s, %v", c.name, figures, err)
 		}
 	}

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"os/exec"
+	"slices"
 	"strconv"
 	"strings"
 	"sync"
@@ -51,6 +52,7 @@ func TestSpread(t *testing.T) {
 		wg    sync.WaitGroup
 		mu    sync.Mutex
 		total time.Duration
+		first time.Time // when the first process ended
 		errs  []error
 	)
 	most := 3*even + 30*time.Second
@@ -70,6 +72,9 @@ func TestSpread(t *testing.T) {
 			mu.Lock()
 			defer mu.Unlock()
 			total += took
+			if first.IsZero() {
+				first = began.Add(took)
+			}
 			if err != nil || !bytes.Equal(out.Bytes(), want) {
 				errs = append(errs, fmt.Errorf("process %d: %v (%v); it prints %q, want %q; it says %s", i, err, context.Cause(ctx), out.Bytes(), want, said.Bytes()))
 			}
@@ -80,16 +85,17 @@ func TestSpread(t *testing.T) {
 	mean := total / time.Duration(count)
 	var moves api.Moves
 	must(t, c.Get("n1", "/v1/moves", &moves))
-	figures, err := judgeMoves("n1", moves.Moves, mostMoves, full)
+	figures, err := judgeMoves("n1", moves.Moves, first, mostMoves, full)
 	t.Logf("mean completion %.1f s, %.2f of an even split; %s", mean.Seconds(), mean.Seconds()/even.Seconds(), figures)
 	must(t, errors.Join(err, within("mean completion", mean, even*13/10)))
 }
 
 // judgeMoves checks the moves of the balancer: at least one, at most most, and none back to an
-// earlier node.
-func judgeMoves(home id.Node, moves []api.Move, most int, limits bool) (string, error) {
+// earlier node before firstEnd. After it, the end of a process may have left such a node idle.
+func judgeMoves(home id.Node, moves []api.Move, firstEnd time.Time, most int, limits bool) (string, error) {
 	been := map[id.HomePID][]id.Node{}
-	committed, back := 0, 0
+	committed := 0
+	var back []string // the moves back before firstEnd
 	for _, m := range moves {
 		if m.Result != api.ResultMoved {
 			continue
@@ -98,21 +104,20 @@ func judgeMoves(home id.Node, moves []api.Move, most int, limits bool) (string, 
 		if been[m.PID] == nil {
 			been[m.PID] = []id.Node{home}
 		}
-		for _, n := range been[m.PID] {
-			if n == m.To {
-				back++
-			}
+		early := m.EndedUnixMS < firstEnd.UnixMilli()
+		if early && slices.Contains(been[m.PID], m.To) {
+			back = append(back, fmt.Sprintf("%d from %s to %s: %s", m.PID, m.From, m.To, m.Reason))
 		}
 		been[m.PID] = append(been[m.PID], m.To)
 	}
-	figures := fmt.Sprintf("%d moves, %d back", committed, back)
+	figures := fmt.Sprintf("%d moves, %d back before a process had ended", committed, len(back))
 	switch {
 	case committed == 0:
 		return figures, errors.New("no process was moved by the balancer")
 	case limits && committed > most:
 		return figures, fmt.Errorf("%d moves, the limit is %d", committed, most)
-	case limits && back > 0:
-		return figures, fmt.Errorf("%d moves went where their process had been before", back)
+	case limits && len(back) > 0:
+		return figures, fmt.Errorf("these moves went where their process had been before:\n%s", strings.Join(back, "\n"))
 	}
 	return figures, nil
 }
