@@ -82,7 +82,7 @@ mclapply) # Its tasks count CPU time: on a fast processor they would end before 
 		-e 'unlist(parallel::mclapply(1:6, work))'
 	;;
 large) # three nested makes with three compilers each; marks gets their starts, and their ends with KiB
-	echo "int table[] = { $(seq -s , 780000) };" >large.c
+	echo "int table[] = { $(seq -s , 850000) };" >large.c
 	cat >measure.py <<-'END'
 		import resource, subprocess, sys
 		print(1, flush=True)
