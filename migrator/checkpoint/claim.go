@@ -13,6 +13,7 @@ import (
 	"mosix/internal/id"
 	"mosix/internal/kern"
 	"mosix/internal/sharers"
+	"mosix/internal/tracer"
 )
 
 // Several machines may share a directory, and each sees only its own processes. So the file claimName has a
@@ -202,6 +203,7 @@ func AwaitEnd(path string) (err error) {
 }
 
 // hasOrphans reports whether a process that is younger than the ended job may have one of its outputs open.
+// One that was killed with the job does not count, however late it ends.
 func (d *Dir) hasOrphans(job []Instance) bool {
 	if len(job) == 0 {
 		return false
@@ -217,9 +219,13 @@ func (d *Dir) hasOrphans(job []Instance) bool {
 			q.Targets = append(q.Targets, sharers.Target{File: sharers.FileAt(string(f.Path))})
 		}
 	}
+	isOrphan := func(u sharers.Use) bool {
+		killed, _ := tracer.CheckKilled(u.TID) // in doubt, it lives
+		return !killed && InstanceOf(u.PID).Start > job[0].Start
+	}
 	found := sharers.Find(q)
 	for i := range q.Targets {
-		_, answer := found.Answer(i, func(u sharers.Use) bool { return InstanceOf(u.PID).Start > job[0].Start })
+		_, answer := found.Answer(i, isOrphan)
 		if answer != sharers.Alone {
 			return true
 		}

@@ -21,6 +21,9 @@ func (l login) crashIn(script, between string) (line string) {
 	return line + " >>out 2>&1"
 }
 
+// thenShow follows the line of crashIn. It prints the log also if the restart fails.
+const thenShow = " || status=$?; cat out; exit ${status-0}"
+
 // TestClosedFilesAfterCrash: a script gets its right result, or its log says why that is in doubt.
 func TestClosedFilesAfterCrash(t *testing.T) {
 	scene := savingLab(t, lab.Options{Name: "crashes", Nodes: 1})
@@ -34,15 +37,19 @@ func TestClosedFilesAfterCrash(t *testing.T) {
 		"removed-input": {"seq 2 >in; { read a; saved; cat; } <in; rm in; crash", `/in was renamed or removed.*\n2$`},
 		"own-position":  {"exec >../out; echo a; saved; echo b >new; crash; echo c", `^a\nmosixctl: Written after.*--help.\nc$`},
 	} {
-		scene(name, func(u login) { u.expect(u.crashIn(x.script, ":")+"; cat out", 0, x.want) })
+		scene(name, func(u login) { u.expect(u.crashIn(x.script, ":")+thenShow, 0, x.want) })
 	}
+	scene("children-die-late", func(u login) {
+		const children = `for i in $(seq 30); do chrt -i 0 sh -c 'until [ -e ../end ]; do :; done' & done`
+		u.expect(u.crashIn("{ echo a; saved; } >tmp; cat tmp; { echo b; "+children+"; crash; } >tmp; cat tmp", ":")+thenShow, 0, `^a\nb$`)
+	})
 	scene("neighbour", func(u login) {
 		other := u.run("mkdir job; cd job; sleep 600 >/dev/null 2>&1 & echo $!")
-		u.expect(u.crashIn(rows, "echo other >>job/rows.txt; kill "+other)+"; cat out", 0, `not put back.*\n1 2 other 2$`)
+		u.expect(u.crashIn(rows, "echo other >>job/rows.txt; kill "+other)+thenShow, 0, `not put back.*\n1 2 other 2$`)
 	})
 	scene("input-of-the-user", func(u login) {
 		u.run("mkdir job; echo 1 >job/tasks")
-		u.expect(u.crashIn("saved; crash; xargs <tasks", "echo 2 >>job/tasks")+"; cat out", 0, `\n1 2$`)
+		u.expect(u.crashIn("saved; crash; xargs <tasks", "echo 2 >>job/tasks")+thenShow, 0, `\n1 2$`)
 	})
 	scene("consumed-input", func(u login) {
 		line := u.crashIn("echo 1 >a; saved; gzip a; crash", ":")

@@ -16,6 +16,7 @@ import (
 	"mosix/internal/mem"
 	"mosix/internal/procfs"
 	"mosix/internal/sharers"
+	"mosix/internal/tracer"
 	"mosix/migrator/checkpoint"
 )
 
@@ -265,9 +266,21 @@ func writeAt(fd int, b []byte, at int64) error {
 	return nil
 }
 
-// rivalOf returns a process that has the file of fd open for writing. It ignores this process and its
-// ancestors, which have passed the file on. An ordinary user cannot see the processes of other users.
+// rivalOf is like writerOf, but waits for the end of a writer that is killed: kill -9 returns before that.
 func rivalOf(fd int) (pid int, _ sharers.Answer) {
+	deadline := time.Now().Add(tracer.StopTime)
+	for {
+		pid, answer := writerOf(fd)
+		if answer != sharers.Shared || !tracer.IsKilled(pid) || time.Now().After(deadline) {
+			return pid, answer
+		}
+		time.Sleep(10 * time.Millisecond)
+	}
+}
+
+// writerOf returns a process that has the file of fd open for writing. It ignores this process and its
+// ancestors, which have passed the file on. An ordinary user cannot see the processes of other users.
+func writerOf(fd int) (pid int, _ sharers.Answer) {
 	self := os.Getpid()
 	found := sharers.Find(sharers.Query{Targets: []sharers.Target{{File: sharers.FileAt(pathOf(fd))}}, Skip: []int{self}, Permitted: true})
 	use, answer := found.Answer(0, func(u sharers.Use) bool { return u.Writes && !procfs.Default.Descends(self, u.PID) })
