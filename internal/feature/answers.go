@@ -101,6 +101,7 @@ func (c *child) answerAfterSignal(listener *os.File, hold bool) error {
 // call is an ioctl that another thread of this program makes.
 type call struct {
 	tid   int
+	pause time.Duration // between two looks of until
 	once  sync.Once
 	start chan struct{}
 	done  chan struct{}
@@ -109,7 +110,8 @@ type call struct {
 
 // newIoctl starts a thread that makes the call as soon as begin is called.
 func newIoctl(f func() error) *call {
-	c, tid := &call{start: make(chan struct{}), done: make(chan struct{})}, make(chan int)
+	c := &call{pause: 20 * time.Microsecond, start: make(chan struct{}), done: make(chan struct{})}
+	tid := make(chan int)
 	go func() {
 		runtime.LockOSThread()
 		defer runtime.UnlockOSThread()
@@ -143,7 +145,11 @@ func (c *call) until(happens func() bool) bool {
 		if seen {
 			return true
 		}
-		time.Sleep(20 * time.Microsecond)
+		// On a slow machine the sleep is over before Go looks for other work. Go then prefers this
+		// goroutine, and never preempts it, because it is locked to its thread. With one processor,
+		// the ioctl would never begin.
+		runtime.Gosched()
+		time.Sleep(c.pause)
 	}
 }
 

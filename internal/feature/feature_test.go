@@ -6,6 +6,7 @@ import (
 	"math/bits"
 	"os"
 	"os/exec"
+	"runtime"
 	"slices"
 	"strings"
 	"syscall"
@@ -256,6 +257,30 @@ func TestAnswersAfterHold(t *testing.T) {
 	}
 	if err != nil {
 		t.Error(err)
+	}
+}
+
+// The probe must not starve the ioctl that it waits for: an agent with one slow processor would never
+// start. The short pause stands for the slow processor.
+func TestUntilWithOneProcessor(t *testing.T) {
+	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(1))
+	runtime.LockOSThread() // as withChild does
+	defer runtime.UnlockOSThread()
+	for range 20 {
+		c := newIoctl(func() error { return nil })
+		c.pause = time.Nanosecond
+		c.begin()
+		looks := 0
+		starved := c.until(func() bool {
+			looks++
+			return looks == 10000
+		})
+		if err := c.end(); err != nil {
+			t.Fatal(err)
+		}
+		if starved {
+			t.Fatalf("the call has not returned after %d looks", looks)
+		}
 	}
 }
 
