@@ -48,7 +48,7 @@ const (
 	TimeNamespace  = "time-namespace"   //
 	PIDNamespace   = "pid-namespace"    // its children, or its family, are in another PID namespace
 	UserNamespace  = "user-namespace"   // its uid or gid is not mapped
-	VDSO           = "vdso"             // it has changed its vDSO, or the agent cannot correct that of the kernel
+	VDSO           = "vdso"             // it has changed its vDSO or must return into it, or the agent cannot correct that of the kernel
 	Dispatch       = "syscall-dispatch" // it handles its own system calls
 	ProcessorMode  = "processor-mode"   // it makes RDTSC or CPUID fault
 	LDT            = "ldt"              // it has segments of its own (modify_ldt)

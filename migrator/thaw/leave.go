@@ -14,12 +14,13 @@ import (
 type Clockwork struct {
 	p       *tracer.Process
 	v       foundVDSO
-	entries []clockEntry
+	entries []mem.Range // the first bytes of functions that a jump may replace, without the very first
 	others  []mem.Range // vDSO functions that read no clock (getrandom, getcpu)
 }
 
-// ClockworkOf returns the Clockwork of a stopped process.
-func ClockworkOf(p *tracer.Process) (*Clockwork, error) {
+// ClockworkOf returns the Clockwork of a stopped process. foreign says that it may continue on another
+// kernel. A jump may then replace the start of every function (see bridgeVDSO).
+func ClockworkOf(p *tracer.Process, foreign bool) (*Clockwork, error) {
 	v, err := vdsoOf(p)
 	if errors.Is(err, errNoVDSO) {
 		return nil, nil
@@ -27,12 +28,32 @@ func ClockworkOf(p *tracer.Process) (*Clockwork, error) {
 	if err != nil {
 		return nil, err
 	}
-	w := &Clockwork{p: p, v: v}
-	w.entries, w.others, err = clockEntries(p, v)
-	return w, err
+	clocks, others, err := clockEntries(p, v)
+	if err != nil {
+		return nil, err
+	}
+	w := &Clockwork{p: p, v: v, others: others}
+	if !foreign {
+		for _, e := range clocks {
+			w.addEntry(e.at)
+		}
+		return w, nil
+	}
+	functions, err := functionsOf(v.code)
+	if err != nil {
+		return nil, err
+	}
+	for _, f := range functions {
+		w.addEntry(v.at.Start + mem.Addr(f.Value))
+	}
+	return w, nil
 }
 
-// FinishEntries single-steps every stopped thread out of the first instructions of a clock
+func (w *Clockwork) addEntry(function mem.Addr) {
+	w.entries = append(w.entries, mem.Range{Start: function + 1, End: function + jumpSize})
+}
+
+// FinishEntries single-steps every stopped thread out of the first instructions of a
 // function. In a guest a jump replaces these instructions (see PatchClocks), and a thread cannot
 // continue in the middle of the jump. The rest of the function does not change.
 func (w *Clockwork) FinishEntries() error {
@@ -41,12 +62,23 @@ func (w *Clockwork) FinishEntries() error {
 	}
 	for _, t := range w.p.Held() {
 		for _, e := range w.entries {
-			if err := t.Leave(mem.Range{Start: e.at + 1, End: e.at + jumpSize}, jumpSize); err != nil {
+			if err := t.Leave(e, jumpSize); err != nil {
 				return err
 			}
 		}
 	}
 	return nil
+}
+
+// ReturnsIntoEntry reports whether a thread would continue in the middle of such a jump. After
+// FinishEntries, the return of a signal handler can still lead there.
+func (w *Clockwork) ReturnsIntoEntry() bool {
+	if w == nil {
+		return false
+	}
+	return StandsAt(w.p, func(rip uint64) bool {
+		return slices.ContainsFunc(w.entries, func(e mem.Range) bool { return e.Contains(mem.Addr(rip)) })
+	})
 }
 
 // Finish single-steps every stopped thread that is reading a clock until it leaves the vDSO. On a

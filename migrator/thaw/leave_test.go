@@ -83,7 +83,7 @@ func TestFinish(t *testing.T) {
 			if err := p.Plant(p.Leader(), stub.Base, len(p.Held())); err != nil {
 				return err
 			}
-			w, err := ClockworkOf(p)
+			w, err := ClockworkOf(p, false)
 			if w == nil || err != nil {
 				return errors.Join(errors.New("no clockwork"), err)
 			}

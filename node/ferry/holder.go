@@ -161,8 +161,29 @@ func (h *Holder) stopKnown() error {
 }
 
 // Freeze stops every thread at a place from which it can continue on another kernel. foreign says that
-// the vDSO of that kernel may differ.
+// the vDSO of that kernel may differ. A signal handler that is in the way gets about 0.2 s to return.
 func (h *Holder) Freeze(foreign bool) error {
+	const longest = 200 * time.Millisecond
+	for pause := 200 * time.Microsecond; ; pause *= 2 {
+		clocks, err := h.stopOutsideClocks(foreign)
+		if err != nil {
+			return err
+		}
+		if !clocks.ReturnsIntoEntry() {
+			return thaw.RewindCPUClock(h.P)
+		}
+		if pause > longest {
+			return refused(eligible.VDSO, "A signal has interrupted it just as it began to read a clock, and the handler still runs; try again later.", "a signal frame")
+		}
+		if err := h.Resume(); err != nil {
+			return err
+		}
+		kern.Nap(pause)
+	}
+}
+
+// stopOutsideClocks stops every thread, if possible while it reads no clock.
+func (h *Holder) stopOutsideClocks(foreign bool) (*thaw.Clockwork, error) {
 	p := h.P
 	var clocks *thaw.Clockwork
 	// To single-step a thread out of the vDSO takes milliseconds. Short stops disturb the program
@@ -171,13 +192,13 @@ func (h *Holder) Freeze(foreign bool) error {
 	for try := 0; ; try++ {
 		err := h.stopKnown()
 		if err == nil && try == 0 {
-			clocks, err = thaw.ClockworkOf(p)
+			clocks, err = thaw.ClockworkOf(p, foreign)
 		}
 		if err == nil && try == steps {
 			err = clocks.Finish()
 		}
 		if err != nil {
-			return err
+			return nil, err
 		}
 		if try == steps+20 || !clocks.Busy(foreign) {
 			break
@@ -186,14 +207,11 @@ func (h *Holder) Freeze(foreign bool) error {
 			steps = min(steps, try+1)
 		}
 		if err := h.Resume(); err != nil {
-			return err
+			return nil, err
 		}
 		kern.Nap(20 * time.Microsecond) // lets the threads run
 	}
-	if err := clocks.FinishEntries(); err != nil {
-		return err
-	}
-	return thaw.RewindCPUClock(p)
+	return clocks, clocks.FinishEntries()
 }
 
 // Plant maps a region with so many slots into the process, whose first thread is stopped.
