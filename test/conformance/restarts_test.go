@@ -54,6 +54,12 @@ var byThePause = map[string]excuse{
 	"channels/epoll_by_edge":                     {check: "epoll_wait(epfd, got, 8, 0) is 1"},
 }
 
+// byOtherPorts lists the checks that fail if a connection cannot get its ports again. They are excused only
+// if the restart has warned of that.
+var byOtherPorts = map[string]excuse{
+	"sockets/tcp_talks": {check: "b.sin_port is"},
+}
+
 // knownFaultShows is the verdict on a case that fails as knownAfterRestart says.
 const knownFaultShows = "known fault"
 
@@ -122,6 +128,8 @@ func restartCase(t *testing.T, c *cluster.Cluster, x Case, launcher []string, se
 	case err == nil && out.String() == "ok "+x.Name+"\n" && r.How != "failed":
 	case excusedBy(byThePause):
 		r.How = "noticed the pause"
+	case excusedBy(byOtherPorts) && strings.Contains(r.Said, "has got other ports"):
+		r.How = "was warned of other ports"
 	case excusedBy(knownAfterRestart):
 		r.How = knownFaultShows
 	default:

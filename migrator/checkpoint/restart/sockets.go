@@ -143,6 +143,7 @@ func (f *files) connect(i int) (err error) {
 	} else if f.rehearsal {
 		ends, err = connectTCP(s, peer, anywhere, anywhere)
 	} else if ends, err = connectTCP(s, peer, s.Address, peer.Address); err != nil { // its ports are taken, or it was another address
+		f.warn("A TCP connection within the job works, but has got other ports or addresses, because its own are not free here.")
 		ends, err = connectTCP(s, peer, anywhere, anywhere)
 	}
 	if err != nil {
