@@ -1,8 +1,10 @@
 package sim
 
 import (
+	"cmp"
 	"math"
 	"math/rand/v2"
+	"slices"
 	"time"
 
 	"mosix/balancer"
@@ -199,6 +201,16 @@ func (n *node) job(p id.Process) *job {
 	return nil
 }
 
+// listed returns the jobs of n in the order of their PIDs. A policy must not see the order of n.jobs,
+// a heap by remaining work: it would break its ties in favour of the shortest job, which no agent knows.
+func (n *node) listed() []*job {
+	jobs := slices.Clone(n.jobs)
+	slices.SortFunc(jobs, func(a, b *job) int {
+		return cmp.Or(cmp.Compare(a.id.PID, b.id.PID), cmp.Compare(a.id.Home, b.id.Home))
+	})
+	return jobs
+}
+
 // tick calls c.period for node n and schedules the next tick. Each interval is a random 0.95 to
 // 1.05 times Config.Period, so the nodes do not run in step.
 func (c *cluster) tick(n *node) {
@@ -288,7 +300,7 @@ const carrierBytes = 64 + 28 + 28
 // view returns the view for the policy of n.
 func (c *cluster) view(n *node, period time.Duration) balancer.View {
 	v := n.agent.View(n.unfit(), c.others(n), n.clock())
-	for _, j := range n.jobs {
+	for _, j := range n.listed() {
 		here := c.now - j.arrived
 		k := balancer.Candidate{Process: j.id, CPU: time.Duration((j.work - n.remains(j)) * 1e9), Ready: j.waited + here,
 			ReadyLast: 1, Bytes: j.bytes, Residency: here}

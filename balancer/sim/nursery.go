@@ -64,13 +64,20 @@ func (s *nursery) look(sampled bool) {
 	c, n := s.c, s.n
 	n.advance()
 	look := agent.Look{Sampled: sampled, Costs: n.agent.Costs(), Moved: map[id.Process]agent.Moved{}}
-	for _, j := range n.jobs {
+	for _, j := range n.listed() {
 		age, free := c.now-j.born, c.now-j.arrived-j.account.Hold
-		if j.home == n && (j.moves == 0 && (age < youngFor || j.loads) || j.called && free < youngFor) {
+		if j.home != n {
+			continue
+		}
+		p := load.Process{PID: int(j.id.PID), Start: j.id.Start, CPU: time.Duration((j.work - n.remains(j)) * 1e9), Ready: age, ReadyTasks: 1, RSS: j.bytes}
+		p.Young = j.moves == 0 && (age < youngFor || j.loads) || j.called && free < youngFor
+		if p.Young {
 			look.Moved[j.id] = agent.Moved{Moves: j.moves, Visits: j.called && free >= 0, Held: free < 0}
-			look.Fresh = append(look.Fresh, load.Process{PID: int(j.id.PID), Start: j.id.Start, CPU: time.Duration((j.work - n.remains(j)) * 1e9),
-				Ready: age, ReadyTasks: 1, RSS: j.bytes, Young: true})
+			look.Fresh = append(look.Fresh, p)
 			s.lookSoon()
+		} else if sampled { // Births must see its CPU time grow. Held leaves its move to the policy's periods.
+			look.Moved[j.id] = agent.Moved{Moves: j.moves, Held: true}
+			look.Found = append(look.Found, p)
 		}
 	}
 	for _, y := range s.births.Note(s, look, s.now()) {
