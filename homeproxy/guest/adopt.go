@@ -25,6 +25,7 @@ func (g *Guest) Adopt() error {
 	if !g.Borrows() { // the journal in the region of a vfork child is its parent's
 		if err := g.recoverLocked(); err != nil {
 			g.log.Error("killing a guest that would get wrong results", "process", g.Process, "err", err)
+			g.unfit = true
 			return kern.Kill(g.PID, abi.SIGKILL) // await tells home
 		}
 	}
@@ -44,6 +45,16 @@ func (g *Guest) Adopt() error {
 	}
 	g.decideLastLocked()
 	return nil
+}
+
+// UnattendedStatus returns the wait status that home gets for a guest that has ended while no agent served it.
+// SIGTRAP is then the end of an injected call whose tracer has died, so the guest counts as killed.
+// For a program's own trap at that moment, SIGKILL is still a possible result.
+func UnattendedStatus(status int) int {
+	if status&0x7f == abi.SIGTRAP {
+		return abi.SIGKILL
+	}
+	return status
 }
 
 // adoptCallLocked reads the note of a thread, and takes over its call in flight. Resend gets the

@@ -79,6 +79,7 @@ type Guest struct {
 	cores    bool                // RLIMIT_CORE allows a core file, or it is an init: it must crash at home
 	faulting atomic.Uint64       // mask of the signals with this agent's handler (see faults.go)
 	adopted  bool
+	unfit    bool // Adopt has killed it, and it was never served
 	ended    bool
 	closed   bool
 	told     bool // home knows that the guest has ended
@@ -271,6 +272,9 @@ func (g *Guest) await() {
 			return
 		case ended:
 			g.mu.Lock()
+			if g.unfit { // the trap of an injected call may have come before the kill
+				status = UnattendedStatus(status)
+			}
 			g.machine.End()
 			expiry := time.AfterFunc(time.Hour, func() { g.Step(func(*hostend.Machine) {}) })
 			g.drainLocked(func() bool { expiry.Reset(g.Expires()); return g.told || g.Expires() <= 0 })

@@ -274,7 +274,7 @@ func (m *Machine) Release(why error) {
 }
 
 // Died says that the guest has ended with a wait status. It returns false if home must take over instead of
-// ending the process. SIGTRAP can end a guest whose agent has died in an injected call; a program's own
+// ending the process. An older host reports SIGTRAP if its agent has died in an injected call; a program's own
 // trap comes again.
 func (m *Machine) Died(status int) (ends bool) {
 	if m.taking || m.Protects() && (status == abi.SIGKILL || status == abi.SIGTRAP) {

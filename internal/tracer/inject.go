@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"mosix/internal/abi"
+	"mosix/internal/fault"
 	"mosix/internal/kern"
 	"mosix/internal/mem"
 	"mosix/internal/procfs"
@@ -19,6 +20,9 @@ import (
 // ErrSpoiled says that the code for injected calls was unmapped from the process, or was changed.
 // No call can be injected.
 var ErrSpoiled = errors.New("the code for injected calls was overwritten")
+
+// DuringCall is the fault point at which a thread runs an injected call, and this agent has not seen its end.
+var DuringCall = fault.Register("ptrace-during-call")
 
 // aim gives the thread the registers and the mask of an injected call. If this agent dies between the
 // two steps, an epilogue restores the mask, and no signal may reach a shadow outside its loop.
@@ -77,6 +81,7 @@ func (t *Thread) runTo(r abi.Regs, e end) (abi.Regs, error) {
 		if err != nil {
 			return r, gone(err)
 		}
+		_ = DuringCall.Hit() // only a crash or a block is of use here
 		s, err := t.wait(nil)
 		if err != nil {
 			return r, err

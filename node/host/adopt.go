@@ -162,7 +162,7 @@ func (h *Host) reportEnds(den *guest.Den, home id.Node) *sync.WaitGroup {
 		h.leaving[p]++ // HasGuest must answer yes until home has the wait status
 		h.mu.Unlock()
 		wg.Go(func() {
-			h.reportEnd(p, id.Epoch(m.Epoch), int(m.Status))
+			h.reportEnd(p, id.Epoch(m.Epoch), guest.UnattendedStatus(int(m.Status)))
 			if h.left(p); h.Context.Err() == nil {
 				m.PID = 0
 			}

@@ -49,9 +49,9 @@ func Crashes(victims ...Victim) (list []Crash) {
 	return list
 }
 
-// fragileGuest is in the error of a host's agent that kills a guest, because the earlier agent has died at a bad
+// FragileGuest is in the error of a host's agent that kills a guest, because the earlier agent has died at a bad
 // moment. Home then takes over.
-const fragileGuest = "or injected a call"
+const FragileGuest = "or injected a call"
 
 // RunCrashes runs each crash with new jobs, and calls report with its result.
 func RunCrashes(ctx context.Context, protect config.Protect, list []Crash, report func(Crash, error)) (err error) {
@@ -61,7 +61,7 @@ func RunCrashes(ctx context.Context, protect config.Protect, list []Crash, repor
 			if s, err = Up(lab.Options{Name: "points", Protect: string(protect)}); err != nil {
 				return err
 			}
-			s.ExpectErrors(fragileGuest)
+			s.ExpectErrors(FragileGuest)
 		}
 		mixes := []Mix{Full(), Quiet().With(Mix{"threads": 1, "append": 1, "input": 1, "stream": 1, "redirect": 1, "areas": 1, "signals": 20})}
 		failed := s.withJobs(Watch{}, mixes, func(jobs []*Job) error { return s.crash(c, jobs) })

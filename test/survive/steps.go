@@ -49,7 +49,7 @@ func (k Steps) Run(ctx context.Context, report func(step int, err error)) (err e
 	mix := Full().With(Mix{"reader": 1, "signals": 5, "timer": 9, "thread": 0, "pause": 3000})
 	if k.Journey.IsOnHost() { // after a signal, a new agent would not serve the guest
 		mix = Quiet().With(Mix{"state": 1, "areas": 1, "reader": 1, "append": 1, "replace": 20, "pause": 3000})
-		s.ExpectErrors(fragileGuest)
+		s.ExpectErrors(FragileGuest)
 	}
 	if k.Catches {
 		mix["catches"] = 1
