@@ -17,7 +17,8 @@ type safeBuffer struct{ bytes.Buffer }
 
 // adopted kills both agents again and again while a guest makes system calls all the time. Each new
 // agent must continue the work of the old one, and each call must be made exactly once.
-func adopted(c *cluster.Cluster, entries, deaths int) (err error) {
+// Only a protected guest survives the death of its host's agent in a homecoming (decision 0011).
+func adopted(c *cluster.Cluster, entries, deaths int, protected bool) (err error) {
 	var out, said safeBuffer
 	p, err := workloads.Node{Cluster: c, Name: "n1"}.Start([]string{workloads.Program("ledger"), fmt.Sprint(entries)}, false, &out, &said)
 	if err != nil {
@@ -48,13 +49,17 @@ func adopted(c *cluster.Cluster, entries, deaths int) (err error) {
 		}
 	}
 	for i := range deaths { // now in the middle of moves
+		target, victim := []string{api.ToHome, "n2"}[i%2], []id.Node{"n1", "n2"}[i/2%2]
+		if target == api.ToHome && !protected {
+			victim = "n1"
+		}
 		moved := make(chan struct{})
 		go func() {
 			defer close(moved)
-			_, _ = c.Migrate("n1", cluster.User1, p.PID(), []string{api.ToHome, "n2"}[i%2]) // fails if the agent dies
+			_, _ = c.Migrate("n1", cluster.User1, p.PID(), target) // fails if the agent dies
 		}()
 		time.Sleep(time.Duration(10+(i*29)%90) * time.Millisecond)
-		if err := reborn(c, []id.Node{"n1", "n2"}[i/2%2], 100*time.Millisecond); err != nil {
+		if err := reborn(c, victim, 100*time.Millisecond); err != nil {
 			return err
 		}
 		select {

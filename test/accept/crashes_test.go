@@ -18,6 +18,7 @@ import (
 	"mosix/node/home"
 	"mosix/test/cluster"
 	"mosix/test/soak"
+	"mosix/test/survive"
 	"mosix/test/wait"
 	"mosix/test/workloads"
 )
@@ -170,12 +171,14 @@ func TestCrashes(t *testing.T) {
 	if played > 0 && unreached == played {
 		t.Error("no fault point was reached")
 	}
+	entries, deaths := soak.Size(400, 6000), soak.Size(3, 14)
 	subtest(t, "agents die under calls", func(t *testing.T) {
-		entries, deaths := 400, 3
-		if full {
-			entries, deaths = 6000, 14
-		}
-		must(t, adopted(c, entries, deaths))
+		must(t, adopted(c, entries, deaths, false))
+	})
+	subtest(t, "agents die under calls with copies", func(t *testing.T) {
+		protected := up(t, lab.Options{Name: "copied", Nodes: 2, Policy: "none", Protect: "on", Bind: files})
+		protected.ExpectErrors(survive.FragileGuest)
+		must(t, adopted(protected, entries, deaths, true))
 	})
 	subtest(t, "the first long lease is lost", func(t *testing.T) {
 		gap, err := lostGrant(c)
