@@ -9,7 +9,7 @@ type Readings struct {
 
 type reading struct {
 	view View
-	text []byte
+	text []byte // nil after the last piece
 	next uint64 // the offset at which the next piece begins
 }
 
@@ -25,13 +25,15 @@ func (rs *Readings) Piece(fd uint32, v View, at, room uint64, compute func() []b
 	}
 	delete(rs.byFD, fd)
 	piece := r.text[min(at, uint64(len(r.text))):]
-	if uint64(len(piece)) <= room {
-		return piece
+	if uint64(len(piece)) > room {
+		piece = piece[:room]
+	} else {
+		r.text = nil // home's text may be longer, but further reads must find the end of this one
 	}
 	if rs.byFD == nil || len(rs.byFD) == mostReadings {
 		rs.byFD = map[uint32]reading{}
 	}
 	r.next = at + room
 	rs.byFD[fd] = r
-	return piece[:room]
+	return piece
 }

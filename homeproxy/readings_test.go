@@ -15,6 +15,7 @@ func TestReadings(t *testing.T) {
 		{"another descriptor", 4, ViewStatm, 0, 3, "10 ab cd", "10 "},
 		{"the next piece keeps the text", 3, ViewStatm, 3, 2, "100 ab cd", "b "},
 		{"so does the last", 3, ViewStatm, 5, 9, "100 ab cd", "cd"},
+		{"home's text is longer", 3, ViewStatm, 14, 9, "100 ab cd and much more", ""},
 		{"a seek", 4, ViewStatm, 4, 2, "100 ab cd", "ab"},
 		{"another file with that descriptor", 4, ViewStat, 6, 2, "1 (name) R", "e)"},
 		{"from the start again", 4, ViewStat, 0, 1, "2 (name) R", "2"},

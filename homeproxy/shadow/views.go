@@ -216,6 +216,10 @@ func (s *Shadow) viewOf(tid id.HomePID, row *homeproxy.Row, j *job, ret int64, o
 	} else if v != homeproxy.ViewStat {
 		return v, out
 	}
+	if ret == int64(j.Args[2]) && at+ret < int64(len(whole)) {
+		// The rest describes the shadow. The process would get it if it came home before its next read.
+		_ = kern.DropProcText(s.pidfd, int(int32(j.Args[0]))) // fails only if another thread has closed the file
+	}
 	if v.Thread(whole) == int(s.inner(tid)) { // the thread is idle now, but was running during its read
 		whole = homeproxy.Running(v, whole)
 	}

@@ -35,6 +35,21 @@ func PidfdGetfd(pidfd *os.File, fd int, name string) (*os.File, error) {
 	return os.NewFile(uintptr(n), name), nil // the kernel has set close-on-exec
 }
 
+// DropProcText makes the kernel forget the text that it keeps between two reads of a file in /proc. fd is
+// the descriptor of that file in the process behind pidfd. The position stays, and the next read computes a new text.
+func DropProcText(pidfd *os.File, fd int) error {
+	own, err := unix.PidfdGetfd(int(pidfd.Fd()), fd, 0)
+	if err != nil {
+		return fmt.Errorf("pidfd_getfd %d of %s: %w", fd, pidfd.Name(), err)
+	}
+	defer unix.Close(own)
+	const beyondEnd = 1 << 30 // seq_file keeps the text only for a read that continues the last one
+	if _, err := unix.Pread(own, make([]byte, 1), beyondEnd); err != nil {
+		return fmt.Errorf("pread %d of %s: %w", fd, pidfd.Name(), err)
+	}
+	return nil
+}
+
 // Handle opens path with O_PATH, and follows links. That is no open for the file's watchers, and
 // breaks no lease. The result serves for fstat and Reopen.
 func Handle(path string) (*os.File, error) { return os.OpenFile(path, unix.O_PATH, 0) }

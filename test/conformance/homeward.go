@@ -63,6 +63,7 @@ var comesHome = map[string]string{
 	"self/maps_shows_the_program":                     "openat",
 	"self/memory_by_other_ways":                       "pread64",
 	"self/smaps_counts_pages":                         "openat",
+	"self/status_ends_with_readv":                     "readv",
 	"self/status_in_pieces":                           "readv",
 	"sockets/lengths_without_a_buffer":                "getsockname",
 }

@@ -462,6 +462,38 @@ static size_t pieces(char *to, size_t room, size_t at_once, int vector)
 	return n;
 }
 
+/* A guest comes home for readv, so it reads the first piece on its host and the second at home. */
+CASE(status_ends_with_readv)
+{
+	const size_t size = 32 << 20, first = 64;
+	char b[8192] = {0};
+	char *has = mmap(NULL, size, PROT_READ | PROT_WRITE, MAP_PRIVATE | MAP_ANONYMOUS, -1, 0);
+	IS(has != MAP_FAILED);
+	int fd = (int)OK(open("/proc/self/status", O_RDONLY | O_CLOEXEC));
+	memset(has, 1, size);
+	EQ(read(fd, b, first), first);
+	struct iovec rest = {b + first, sizeof b - first - 1};
+	IS(readv(fd, &rest, 1) > 500);
+	char *rss = strstr(b, "\nVmRSS:");
+	IS(rss != NULL, "%s", b);
+	IS(atol(rss + 7) >= 31 << 10, "VmRSS is %ld kB of %d", atol(rss + 7), 32 << 10);
+	close(fd);
+	OK(munmap(has, size));
+}
+
+/* dash reads like this. The counts of context switches gain digits meanwhile. */
+CASE(status_byte_by_byte)
+{
+	char b[8192];
+	IS(pieces(b, sizeof b, 1, 0) > 500);
+	if (moving) /* see the open faults in docs/limits.md */
+		return;
+	for (char *line = b, *end; *line != 0; line = end + 1) {
+		end = strchr(line, '\n');
+		IS(end != NULL && memchr(line, ':', (size_t)(end - line)) != NULL, "a line is \"%.40s\"", line);
+	}
+}
+
 CASE(status_in_pieces)
 {
 	static char has[32 << 20];
