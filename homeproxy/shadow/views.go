@@ -208,6 +208,9 @@ func (s *Shadow) viewOf(tid id.HomePID, row *homeproxy.Row, j *job, ret int64, o
 		}
 		at = int64(info.Pos) - ret
 	}
+	if at != 0 && !v.IsStat() {
+		return homeproxy.NoView, out // the kernel has computed this text before the process left
+	}
 	whole := out[0].Data
 	if at != 0 || ret == int64(j.Args[2]) {
 		if whole, err = os.ReadFile(path); err != nil {
@@ -217,13 +220,22 @@ func (s *Shadow) viewOf(tid id.HomePID, row *homeproxy.Row, j *job, ret int64, o
 		return v, out
 	}
 	if ret == int64(j.Args[2]) && at+ret < int64(len(whole)) {
-		// The rest describes the shadow. The process would get it if it came home before its next read.
-		_ = kern.DropProcText(s.pidfd, int(int32(j.Args[0]))) // fails only if another thread has closed the file
+		s.dropRest(v, j.Args[0])
 	}
 	if v.Thread(whole) == int(s.inner(tid)) { // the thread is idle now, but was running during its read
 		whole = homeproxy.Running(v, whole)
 	}
 	return v, append(out, homeproxy.Blob{Addr: mem.Addr(at), Data: s.withChildren(v, whole)})
+}
+
+// dropRest drops the text that the kernel keeps after a partial read of v through fd. That text describes the
+// shadow, and the process would get it if it came home before its next read.
+func (s *Shadow) dropRest(v homeproxy.View, fd uint64) {
+	_, tells := s.shows(s.fdPath(id.HomePID(s.PID), fd))
+	if tells != v {
+		return // the reader has a table of its own, and a pidfd reaches only that of the main thread
+	}
+	_ = kern.DropProcText(s.pidfd, int(int32(fd))) // fails only if another thread has closed the file
 }
 
 // withChildren adds to text the CPU time that waited-for children have used away from home.
@@ -292,8 +304,11 @@ func (s *Shadow) viewsMemory(tid id.HomePID, req homeproxy.Request) bool {
 	if f := fileAt(s.truncated(row, req)); s.mapped[f] || s.common[f] {
 		return true
 	}
-	seeksHoles := req.Nr == abi.SysLseek && uint32(req.Args[2]) > io.SeekEnd
-	if s.noMemoryFD.Load() && !s.hasSizeFD.Load() || !row.MovesData() && !row.Reshapes() && !seeksHoles {
+	seeks := req.Nr == abi.SysLseek
+	seeksHoles := seeks && uint32(req.Args[2]) > io.SeekEnd
+	seeksText := seeks && req.Args[1] != 0
+	usesContent := row.MovesData() || row.Reshapes() || seeksHoles
+	if s.noMemoryFD.Load() && !s.hasSizeFD.Load() || !usesContent && !seeksText {
 		return false
 	}
 	if row.Name == "sendmsg" || row.Name == "sendmmsg" || row.Name == "linkat" {
@@ -305,11 +320,27 @@ func (s *Shadow) viewsMemory(tid id.HomePID, req homeproxy.Request) bool {
 			continue
 		}
 		memory, tells := s.shows(s.fdPath(tid, req.Args[i]))
-		// The guest's numbers can be longer than the shadow's, whose text would end too early for small reads.
-		small := (tells == homeproxy.ViewStat || tells == homeproxy.ViewStatm) && req.Args[2] < 32
-		if memory || small || tells != homeproxy.NoView && !readsPlainly(row) {
+		if memory && usesContent || tells != homeproxy.NoView && !s.servesView(tid, tells, req) {
 			return true
 		}
 	}
 	return false
+}
+
+// servesView reports whether a call that has a descriptor of v can be served while the process is away.
+func (s *Shadow) servesView(tid id.HomePID, v homeproxy.View, req homeproxy.Request) bool {
+	if v.IsStat() {
+		return homeproxy.StatServedAway(req)
+	}
+	info, err := procfs.Default.FDInfo(int(tid), int(int32(req.Args[0])))
+	if err != nil {
+		return false
+	}
+	name := "status"
+	if v == homeproxy.ViewStatm {
+		name = "statm"
+	}
+	// By name, because another thread can replace the descriptor by any file.
+	text, err := os.ReadFile(fmt.Sprintf("/proc/%d/task/%d/%s", s.PID, tid, name))
+	return err == nil && v.ServedAway(req, uint64(info.Pos), uint64(len(text)))
 }

@@ -63,8 +63,11 @@ var comesHome = map[string]string{
 	"self/maps_shows_the_program":                     "openat",
 	"self/memory_by_other_ways":                       "pread64",
 	"self/smaps_counts_pages":                         "openat",
-	"self/status_ends_with_readv":                     "readv",
-	"self/status_in_pieces":                           "readv",
+	"self/stat_ends_with_readv":                       "readv",
+	"self/status_after_lseek":                         "lseek",
+	"self/status_byte_by_byte":                        "read",
+	"self/status_ends_with_readv":                     "read",
+	"self/status_in_pieces":                           "read",
 	"sockets/lengths_without_a_buffer":                "getsockname",
 }
 

@@ -68,6 +68,8 @@ ctypes.memset(p, 65, N); libc.mremap(p, N, N, 3, q); assert libc.mlock(q, N) == 
 			`libc.munmap(Address(q.value + N), N); libc.mremap(q, N, 2 * N, 0); os.fork() or os._exit(0); print(libc.mremap(q, 2 * N, 3 * N, 1) != -1)`},
 		"statm byte by byte": {``, `libc.mmap(None, ctypes.c_size_t(1 << 36), 0, 0x4022, -1, None); fd = os.open("/proc/self/statm", 0)
 print(b"".join(iter(lambda: os.read(fd, 1), b"")).endswith(b" 0\n"))`},
+		"the rest of status": {`fd = os.open("/proc/self/status", 0); os.read(fd, 64)`, `libc.mmap(None, ctypes.c_size_t(1 << 36), 0, 0x4022, -1, None)
+print(int(os.read(fd, 8192).split(b"VmSize:")[1].split()[0]) < 1 << 26)`},
 		// The next two reach a second piece only if net.core.wmem_max is above 1 MiB.
 		"a long datagram": {`a, b = socket.socketpair(type=socket.SOCK_SEQPACKET); a.setsockopt(1, socket.SO_SNDBUF, 4 * N); n = min(N + 9, a.getsockopt(1, socket.SO_SNDBUF) // 2)`,
 			`a.send(bytes(n)); print(len(b.recv(2 * N)) == n)`},

@@ -462,7 +462,7 @@ static size_t pieces(char *to, size_t room, size_t at_once, int vector)
 	return n;
 }
 
-/* A guest comes home for readv, so it reads the first piece on its host and the second at home. */
+/* All pieces show the moment of the first one. */
 CASE(status_ends_with_readv)
 {
 	const size_t size = 32 << 20, first = 64;
@@ -472,13 +472,48 @@ CASE(status_ends_with_readv)
 	int fd = (int)OK(open("/proc/self/status", O_RDONLY | O_CLOEXEC));
 	memset(has, 1, size);
 	EQ(read(fd, b, first), first);
+	OK(munmap(has, size));
 	struct iovec rest = {b + first, sizeof b - first - 1};
 	IS(readv(fd, &rest, 1) > 500);
 	char *rss = strstr(b, "\nVmRSS:");
 	IS(rss != NULL, "%s", b);
 	IS(atol(rss + 7) >= 31 << 10, "VmRSS is %ld kB of %d", atol(rss + 7), 32 << 10);
 	close(fd);
+}
+
+/* ending_after returns the rest of a file, after a read or an lseek of skip bytes with 32 MiB in use. */
+static char *ending_after(const char *path, size_t skip, int seeks)
+{
+	const size_t size = 32 << 20;
+	char *has = mmap(NULL, size, PROT_READ | PROT_WRITE, MAP_PRIVATE | MAP_ANONYMOUS, -1, 0);
+	IS(has != MAP_FAILED);
+	memset(has, 1, size);
+	int fd = (int)OK(open(path, O_RDONLY | O_CLOEXEC));
+	EQ(seeks ? lseek(fd, (off_t)skip, SEEK_SET) : read(fd, text, skip), skip);
+	struct iovec rest = {text, sizeof text - 1};
+	text[OK(readv(fd, &rest, 1))] = 0;
+	close(fd);
 	OK(munmap(has, size));
+	return text;
+}
+
+CASE(status_after_lseek)
+{
+	char *rss = strstr(ending_after("/proc/self/status", 64, 1), "\nVmRSS:");
+	IS(rss != NULL, "%s", text);
+	IS(atol(rss + 7) >= 31 << 10, "VmRSS is %ld kB of %d", atol(rss + 7), 32 << 10);
+}
+
+/* A guest reads the first piece on its host, and comes home for the second. rss is field 24 of 52. */
+CASE(stat_ends_with_readv)
+{
+	char *line = ending_after("/proc/self/stat", 40, 0), *blank = NULL;
+	for (int i = 52; i >= 24; i--) {
+		blank = strrchr(line, ' ');
+		IS(blank != NULL, "field %d is missing", i);
+		*blank = 0;
+	}
+	IS(atol(blank + 1) >= 31 << 8, "rss is %ld pages of %d", atol(blank + 1), 32 << 8);
 }
 
 /* dash reads like this. The counts of context switches gain digits meanwhile. */
@@ -486,8 +521,6 @@ CASE(status_byte_by_byte)
 {
 	char b[8192];
 	IS(pieces(b, sizeof b, 1, 0) > 500);
-	if (moving) /* see the open faults in docs/limits.md */
-		return;
 	for (char *line = b, *end; *line != 0; line = end + 1) {
 		end = strchr(line, '\n');
 		IS(end != NULL && memchr(line, ':', (size_t)(end - line)) != NULL, "a line is \"%.40s\"", line);

@@ -134,7 +134,7 @@ int main(int argc, char **argv)
 {
 	struct statfs fs;
 	struct stat st;
-	char b[512];
+	char b[4096];
 	int up[2];
 	socklen_t len = sizeof home;
 	work_begin(argc, argv);
@@ -162,7 +162,7 @@ int main(int argc, char **argv)
 		now[8] = stat("/tmp", &st) == 0 ? mix(st.st_ino, st.st_dev) : (uint64_t)errno;
 		now[9] = statfs("/tmp", &fs) == 0 ? (uint64_t)fs.f_type : (uint64_t)errno;
 		int fd = open("/proc/self/status", O_RDONLY);
-		ssize_t n = read(fd, b, 200);
+		ssize_t n = read(fd, b, sizeof b - 1); /* for a part, it would come home */
 		close(fd);
 		b[n > 0 ? n : 0] = 0;
 		char *pid = strstr(b, "\nPid:");
