@@ -354,7 +354,7 @@ func (term *terminal) expect(want string) {
 }
 
 // jobControl plays acceptance 4 without any move: what a shell does must work in a node to begin with.
-func jobControl(term *terminal, rows, cols int) {
+func jobControl(l *Lab, term *terminal, rows, cols int) {
 	// The expected answers differ from the commands, because the terminal also echoes these.
 	term.write("PS1='rea''dy> '; set +o history\n")
 	term.expect("ready> ")
@@ -383,6 +383,8 @@ func jobControl(term *terminal, rows, cols int) {
 	term.expect("ready> ")
 	term.write("fg\n")
 	term.expect("sleep 1000")
+	// bash prints that line before it hands over the terminal. Until then, Ctrl-C would go to bash.
+	wait.Match(term.t, `^S\S*\+$`, func() string { return run(term.t, l, "n1", As{}, "ps -o stat= -C sleep") })
 	term.write("\x03")
 	term.expect("ready> ")
 	// $?
@@ -396,13 +398,14 @@ func TestTerminal(t *testing.T) {
 	if _, err := os.Stat("/bin/bash"); err != nil {
 		feature.Unless(t, err)
 	}
+	feature.NeedPrograms(t, "ps")
 	l := up(t, Options{Nodes: 1, NoAgents: true})
 	c := l.Command("n1", As{}, "bash", "--norc", "-i")
 	c.TTY, c.Rows, c.Cols = true, 40, 100
 	if err := c.Start(); err != nil {
 		t.Fatal(err)
 	}
-	jobControl(newTerminal(t, c.Terminal), 40, 100)
+	jobControl(l, newTerminal(t, c.Terminal), 40, 100)
 	if got := ExitCode(c.Wait()); got != 42 {
 		t.Errorf("bash ended with %d", got)
 	}
@@ -425,6 +428,7 @@ func TestAttach(t *testing.T) {
 	if _, err := os.Stat("/bin/bash"); err != nil {
 		feature.Unless(t, err)
 	}
+	feature.NeedPrograms(t, "ps")
 	l := up(t, Options{Nodes: 1, NoAgents: true})
 	start := func(args ...string) (*exec.Cmd, *terminal) {
 		cmd := exec.Command(os.Args[0], append([]string{"test-exec", l.Name()}, args...)...)
@@ -436,7 +440,7 @@ func TestAttach(t *testing.T) {
 		return cmd, newTerminal(t, f)
 	}
 	cmd, term := start("tty", "n1", "bash", "--norc", "-i")
-	jobControl(term, 33, 111)
+	jobControl(l, term, 33, 111)
 	cmd.Wait()
 	if got := cmd.ProcessState.ExitCode(); got != 42 {
 		t.Errorf("exit code %d", got)
