@@ -7,6 +7,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"strings"
 	"testing"
 
 	"mosix/internal/id"
@@ -16,14 +17,20 @@ import (
 	"mosix/test/soak"
 )
 
-var release = flag.String("release", "0235e809", "commit whose agent TestBesideRelease runs on one node")
+var releases = flag.String("release", "0235e809,f157ceb8", "commits whose agents TestBesideRelease runs on one node, separated by commas")
 
-// TestBesideRelease: an agent of the last release works with this one, as home and as host. Jobs leave, come
+// TestBesideRelease: agents of the last releases work with this one, as home and as host. Jobs leave, come
 // home, are taken over, and are away while the old agent is replaced.
 func TestBesideRelease(t *testing.T) {
 	soak.Only(t, "release")
 	need(t, "git")
-	agents := buildAgents(t)
+	for commit := range strings.SplitSeq(*releases, ",") {
+		t.Run(commit, func(t *testing.T) { besideRelease(t, commit) })
+	}
+}
+
+func besideRelease(t *testing.T, commit string) {
+	agents := buildAgents(t, commit)
 	for role, node := range map[string]id.Node{"home": "n1", "host": "n2"} {
 		t.Run(role, func(t *testing.T) {
 			chooser := filepath.Join(t.TempDir(), "mosixd")
@@ -68,15 +75,15 @@ func (s *Site) upgrade(node id.Node, jobs []*Job) error {
 	return errors.Join(err, s.StartAgent(node), s.runsAgent(node, "current"), each(jobs, advance))
 }
 
-// buildAgents returns a directory with released/mosixd and current/mosixd.
-func buildAgents(t *testing.T) string {
+// buildAgents returns a directory with current/mosixd, and with released/mosixd of commit.
+func buildAgents(t *testing.T, commit string) string {
 	root, err := cluster.ModuleRoot()
 	bin, err2 := cluster.Programs()
 	must(t, errors.Join(err, err2))
 	dir := filepath.Join(t.TempDir(), "agents")
 	const script = `install -D "$2/mosixd" "$0/current/mosixd"; git clone -q --shared . "$1"; cd "$1"; git checkout -q "$3"
 		CGO_ENABLED=0 go build -trimpath -o "$0/released/" ./cmd/mosixd`
-	build := exec.Command("bash", "-ec", script, dir, t.TempDir(), bin, *release)
+	build := exec.Command("bash", "-ec", script, dir, t.TempDir(), bin, commit)
 	build.Dir = root
 	if out, err := build.CombinedOutput(); err != nil {
 		t.Fatalf("%v\n%s", err, out)
