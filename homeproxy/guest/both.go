@@ -144,6 +144,8 @@ func (g *Guest) signalLocked(c *call, row *homeproxy.Row, tgid id.HomePID, to ho
 		return hostend.ComeHome(row.Name)
 	case !valid:
 		return hostend.Proceed
+	case sig >= abi.FirstRealTime && g.status.hasBacklog(g.PID, c.host):
+		return hostend.ComeHome("many pending signals")
 	}
 	return g.machine.Kill(c.Call, to, sig, func() (abi.Siginfo, bool) { return g.infoLocked(c, sig) }, func() step { return g.forwardLocked(c) })
 }

@@ -7,6 +7,7 @@ import (
 
 	"mosix/homeproxy/hostend"
 	"mosix/internal/abi"
+	"mosix/internal/image"
 	"mosix/internal/kern"
 	"mosix/migrator/thaw"
 )
@@ -49,12 +50,27 @@ func (s *statusFiles) read(pid, host int, buf []byte) []byte {
 	return fromStart(f, buf)
 }
 
+// sigQ returns how many signals are pending for the guest's user, and its RLIMIT_SIGPENDING. Both are 0 if
+// the thread has ended.
+func (s *statusFiles) sigQ(pid, host int) (queued, limit uint64) {
+	_, line, _ := bytes.Cut(s.read(pid, host, make([]byte, 4096)), []byte("\nSigQ:"))
+	if _, err := fmt.Sscanf(string(line), "%d/%d", &queued, &limit); err != nil {
+		return 0, 0
+	}
+	return queued, limit
+}
+
 // hasRoom reports whether RLIMIT_SIGPENDING allows one more signal.
 func (s *statusFiles) hasRoom(pid, host int) bool {
-	var queued, limit uint64
-	_, line, _ := bytes.Cut(s.read(pid, host, make([]byte, 4096)), []byte("\nSigQ:"))
-	_, err := fmt.Sscanf(string(line), "%d/%d", &queued, &limit)
-	return err == nil && queued < limit
+	queued, limit := s.sigQ(pid, host)
+	return queued < limit
+}
+
+// hasBacklog reports whether so many signals are pending that the guest must not add to them here. Each copy
+// reads them all. Half of the limit is few enough for a homecoming to sort them before later signals.
+func (s *statusFiles) hasBacklog(pid, host int) bool {
+	queued, _ := s.sigQ(pid, host)
+	return queued >= image.MostPending/2
 }
 
 func fromStart(f *os.File, buf []byte) []byte {

@@ -12,6 +12,7 @@ import (
 	"mosix/internal/id"
 	"mosix/internal/kern"
 	"mosix/internal/mem"
+	"mosix/internal/procfs"
 	"mosix/internal/stub"
 	"mosix/internal/tracer"
 	"mosix/migrator/freeze"
@@ -207,12 +208,11 @@ func (s *Shadow) recordsSignals(t *tracer.Thread) bool {
 	if len(t.Stash) > 0 {
 		return true
 	}
-	for _, shared := range []bool{false, true} {
-		infos, _ := kern.PeekSiginfo(t.TID, shared) // an ended thread has no pending signals
-		for _, si := range infos {
-			if sig := si.Signo(); sig > 0 && sig <= abi.NSig && freeze.Recorded(sig, s.actions[sig]) && s.slots[id.HomePID(t.TID)].Idle&abi.SigBit(sig) == 0 {
-				return true
-			}
+	st, _ := procfs.Default.TaskStatus(s.PID, t.TID) // an ended thread has no pending signals
+	admitted := (st.SigPnd | st.ShdPnd) &^ s.slots[id.HomePID(t.TID)].Idle
+	for sig := 1; sig <= abi.NSig; sig++ {
+		if admitted&abi.SigBit(sig) != 0 && freeze.Recorded(sig, s.actions[sig]) {
+			return true
 		}
 	}
 	return false

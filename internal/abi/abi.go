@@ -91,6 +91,10 @@ const (
 // NSig is the number of signals. The first signal is 1.
 const NSig = 64
 
+// FirstRealTime is the lowest real-time signal. The kernel queues every instance of a real-time
+// signal, in the order of sending.
+const FirstRealTime = 32
+
 // Numbers of the signals that mosix uses by name.
 const (
 	SIGHUP  = 1

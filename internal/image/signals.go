@@ -7,6 +7,10 @@ import (
 	"mosix/internal/id"
 )
 
+// MostPending is the number of pending signals with which a process can still leave home, or be saved.
+// It stands still while they are read, and that time grows with the square of their number.
+const MostPending = 4096
+
 // AddSignal makes si pending, a signal that seems to be for the whole process. Thread taker of the shadow has
 // received it. A queued signal may in truth be for that thread alone, so the thread keeps it unless it blocks it.
 // The signal must not overtake one that waits for the process.

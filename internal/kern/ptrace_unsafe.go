@@ -1,6 +1,7 @@
 package kern
 
 import (
+	"math"
 	"runtime"
 	"slices"
 	"unsafe"
@@ -168,14 +169,21 @@ func GetSiginfo(tid int) (s abi.Siginfo, err error) {
 
 // PeekSiginfo returns the pending signals of the thread or, if shared is true, of its process. The
 // signals stay pending.
-func PeekSiginfo(tid int, shared bool) (all []abi.Siginfo, err error) {
-	for {
+func PeekSiginfo(tid int, shared bool) ([]abi.Siginfo, error) {
+	return PeekUntil(tid, shared, math.MaxInt)
+}
+
+// PeekUntil is PeekSiginfo, but stops once it has more than most signals. The kernel walks the queue
+// from its head for each signal, so the time grows with the square of their number.
+func PeekUntil(tid int, shared bool, most int) (all []abi.Siginfo, err error) {
+	for len(all) <= most {
 		some, err := PeekSome(tid, shared, len(all))
 		if len(some) == 0 { // only that marks the end: a signal to this thread makes the kernel return early
 			return all, err
 		}
 		all = append(all, some...)
 	}
+	return all, nil
 }
 
 // PeekSome is PeekSiginfo for at most 32 signals, after the first skip.

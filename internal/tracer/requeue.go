@@ -11,10 +11,6 @@ import (
 	"mosix/internal/stub"
 )
 
-// firstRealTime is the lowest real-time signal. The kernel queues every instance of a real-time
-// signal, in the order of sending.
-const firstRealTime = 32
-
 // Requeue queues signals again: own for the held thread, and shared for its process if the thread
 // is the leader. They must precede newer real-time signals with the same numbers. So one batch
 // dequeues the newer signals, and queues them again behind own and shared. If more arrive during
@@ -22,7 +18,7 @@ const firstRealTime = 32
 func (t *Thread) Requeue(own, shared []abi.Siginfo) error {
 	var order uint64 // mask of the real-time signals in own and shared, whose order matters
 	for _, si := range slices.Concat(own, shared) {
-		if s := si.Signo(); s >= firstRealTime && s <= abi.NSig {
+		if s := si.Signo(); s >= abi.FirstRealTime && s <= abi.NSig {
 			order |= abi.SigBit(s)
 		}
 	}

@@ -29,6 +29,7 @@ const (
 	Userfaultfd    = "userfaultfd"      // its page faults are handled in user space
 	CPUTimer       = "cpu-timer"        // it has a POSIX timer that counts CPU time
 	TimerSignal    = "timer-signal"     // it blocks a pending signal of a POSIX timer
+	SignalBacklog  = "signal-backlog"   // too many signals are pending
 	DeviceMapping  = "device-mapping"   //
 	FUSEMapping    = "fuse-mapping"     // it has a shared mapping on a FUSE file system
 	HugePages      = "hugetlb"          //

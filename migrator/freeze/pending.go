@@ -1,6 +1,7 @@
 package freeze
 
 import (
+	"errors"
 	"slices"
 
 	"mosix/internal/abi"
@@ -8,6 +9,31 @@ import (
 	"mosix/internal/kern"
 	"mosix/internal/tracer"
 )
+
+// ErrBacklog means that more than image.MostPending signals are pending for a process and its threads.
+var ErrBacklog = errors.New("too many signals are pending")
+
+// queues returns the signals that are pending for each held thread, and those for the process.
+func queues(p *tracer.Process) (own [][]abi.Siginfo, shared []abi.Siginfo, err error) {
+	room := image.MostPending
+	peek := func(tid int, ofProcess bool) ([]abi.Siginfo, error) {
+		queue, err := kern.PeekUntil(tid, ofProcess, room)
+		room -= len(queue)
+		if room < 0 {
+			return nil, ErrBacklog
+		}
+		return queue, err
+	}
+	for _, t := range p.Held() {
+		queue, err := peek(t.TID, false)
+		if err != nil {
+			return nil, nil, err
+		}
+		own = append(own, queue)
+	}
+	shared, err = peek(p.PID, true)
+	return own, shared, err
+}
 
 // Pending adds the pending signals of the stopped process to the image, because the guest needs
 // them before it runs. Signals that are ignored, would stop the process, or are read from a
@@ -31,19 +57,15 @@ func pending(p *tracer.Process, m *image.Process, wanted func(sig int, blocked u
 		}
 		return out
 	}
+	own, shared, err := queues(p)
+	if err != nil {
+		return err
+	}
 	all := ^uint64(0)
 	for i := range m.Threads {
 		th := &m.Threads[i]
-		own, err := kern.PeekSiginfo(p.Held()[i].TID, false)
-		if err != nil {
-			return err
-		}
-		th.Pending = append(th.Pending, goes(own, th.Mask)...)
+		th.Pending = append(th.Pending, goes(own[i], th.Mask)...)
 		all &= th.Mask
-	}
-	shared, err := kern.PeekSiginfo(p.PID, true)
-	if err != nil {
-		return err
 	}
 	m.Pending = goes(shared, all)
 	return nil

@@ -18,10 +18,14 @@ import (
 
 // Overdue returns the mask of the pending signals of timers that the stopped process blocks, and for
 // which no thread waits. It must be called right after the stop, before any call is injected.
-func Overdue(p *tracer.Process) (overdue uint64) {
-	shared := timerSignals(p.PID, true)
-	for _, t := range p.Held() {
-		if own := timerSignals(t.TID, false); own|shared != 0 {
+func Overdue(p *tracer.Process) (overdue uint64, err error) {
+	ofThreads, ofProcess, err := queues(p)
+	if err != nil {
+		return 0, err
+	}
+	shared := timerSignals(ofProcess)
+	for i, t := range p.Held() {
+		if own := timerSignals(ofThreads[i]); own|shared != 0 {
 			mask := unwanted(t)
 			overdue, shared = overdue|own&mask, shared&mask
 		}
@@ -29,12 +33,11 @@ func Overdue(p *tracer.Process) (overdue uint64) {
 	if overdue |= shared; overdue != 0 {
 		overdue &^= SignalFDs(p.PID) // these are read at home
 	}
-	return overdue
+	return overdue, nil
 }
 
-// timerSignals returns the mask of the signals of timers in the queue of thread tid, or of its process.
-func timerSignals(tid int, shared bool) (mask uint64) {
-	queue, _ := kern.PeekSiginfo(tid, shared) // Pending reports the error
+// timerSignals returns the mask of the signals of timers in queue.
+func timerSignals(queue []abi.Siginfo) (mask uint64) {
 	for _, si := range queue {
 		if si.Code() == abi.SITimer {
 			mask |= abi.SigBit(si.Signo())

@@ -29,6 +29,7 @@ type Holder struct {
 	restarted map[int]uint64   // for each thread in restart_syscall: the system call that it continues
 	cutShort  map[int]abi.Regs // for each thread: the last sleep that this Holder has interrupted
 	overdue   uint64           // result of freeze.Overdue at the last Stop
+	backlog   bool             // the last Stop has found too many pending signals, so overdue is unknown
 }
 
 // NewHolder opens process pid. It does not stop the process. The caller closes P.
@@ -137,7 +138,9 @@ func (h *Holder) Stop() error {
 	waits := freeze.Waiting(h.P, tids)
 	h.restarted = freeze.Sleeping(h.P.PID, tids)
 	err = h.P.SeizeAll()
-	h.overdue = freeze.Overdue(h.P)
+	overdue, unread := freeze.Overdue(h.P) // other errors come again when the signals are added to the image
+	h.overdue = overdue
+	h.backlog = errors.Is(unread, freeze.ErrBacklog)
 	h.mend(waits)
 	return err
 }

@@ -267,7 +267,7 @@ func (t *outMember) Capture() (img image.Process, err error) {
 	if err != nil {
 		return img, err
 	}
-	if err := freeze.Pending(p, &img); err != nil {
+	if err := t.AddPending(&img, freeze.Pending); err != nil {
 		return img, err
 	}
 	if err := t.checkTimers(&img); err != nil {

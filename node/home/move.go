@@ -268,7 +268,7 @@ func (j *journey) finish(r *record, others []*record, out ferry.Outcome, err err
 		blameUnit(int(j.p.PID), ref.Refusals)
 		j.refuse(ref.Refusals...)
 		if j.Auto && slices.ContainsFunc(ref.Refusals, func(x image.Refusal) bool {
-			return slices.Contains([]string{eligible.FileWritten, eligible.FileWatched, eligible.Seccomp, eligible.LockedMemory, eligible.ProcessorMode, eligible.LDT}, x.What)
+			return slices.Contains([]string{eligible.FileWritten, eligible.FileWatched, eligible.Seccomp, eligible.LockedMemory, eligible.ProcessorMode, eligible.LDT, eligible.SignalBacklog}, x.What)
 		}) {
 			h.mu.Lock()
 			r.settleLocked(agent.Stay{Moves: refusalPrice}, true) // every other target would be refused too

@@ -26,7 +26,7 @@ func (m *member) addTimers(p *checkpoint.Process, img *image.Process) error {
 	armed, err := m.readTimers(p)
 	for before := -1; err == nil && armed != before; {
 		copy(img.Threads, threads)
-		if before, err = armed, freeze.AllPending(m.P, img); err == nil && armed > 0 {
+		if before, err = armed, m.AddPending(img, freeze.AllPending); err == nil && armed > 0 {
 			armed, err = m.readTimers(p)
 		}
 	}
