@@ -369,9 +369,7 @@ CASE(nanosleep_tells_what_remains)
 	ERR(nanosleep(&t, &rest), EINTR);
 	EQ(seen, SIGUSR1);
 	int64_t slept = MONO - began, left = (int64_t)rest.tv_sec * 1000 + rest.tv_nsec / 1000000;
-	/* A freeze can hold the thread between the signal and its clock, as SIGSTOP can. */
-	int prompt = moving || slept + left < 20600;
-	IS(left <= 20000 && slept + left > 19900 && prompt, "%lld ms slept, %lld left of 20000", (long long)slept, (long long)left);
+	IS(slept + left > 19900 && slept + left < 20600, "%lld ms slept, %lld left of 20000", (long long)slept, (long long)left);
 	deflt(SIGUSR1, 0);
 }
 
