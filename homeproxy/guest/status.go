@@ -67,7 +67,7 @@ func (s *statusFiles) hasRoom(pid, host int) bool {
 }
 
 // hasBacklog reports whether so many signals are pending that the guest must not add to them here. Each copy
-// reads them all. Half of the limit is few enough for a homecoming to sort them before later signals.
+// reads them all. At half of the limit, a homecoming can still sort them before a few hundred later signals.
 func (s *statusFiles) hasBacklog(pid, host int) bool {
 	queued, _ := s.sigQ(pid, host)
 	return queued >= image.MostPending/2
