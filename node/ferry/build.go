@@ -334,9 +334,13 @@ func (t *target) decide() error {
 			return err
 		}
 	}
+	if err := BeforeRelease.Hit(); err != nil {
+		return err
+	}
 	if err := t.den.Run(); err != nil {
 		return err
 	}
+	t.passage.tell(Released{})
 	took.mark("run")
 	t.env.Log.Debug("guest runs; time of each phase since Commit", append([]any{"process", t.offer.Process}, took.took...)...)
 	// No error can stop the guests now. Home learns that they run from Running, or when they

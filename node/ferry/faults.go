@@ -23,3 +23,6 @@ var (
 	AtRun         = fault.Register("target-after-run")
 	AtSaidRunning = fault.Register("target-after-running")
 )
+
+// BeforeRelease is the fault point at which a host serves new guests that would still die with its agent.
+var BeforeRelease = fault.Register("host-before-release")

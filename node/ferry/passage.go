@@ -72,6 +72,9 @@ type (
 	Offered struct{}
 	// Starting says that Commit has arrived. The caller must begin to serve the guests.
 	Starting struct{ Guests []*Arrived }
+	// Released says that the guests run, and would survive this agent. Only now may they attach,
+	// because home then gives up the image from which their processes could continue.
+	Released struct{}
 )
 
 // The events of SendHome.
@@ -117,6 +120,7 @@ func (Committing) event()      {}
 func (Unparking) event()       {}
 func (Offered) event()         {}
 func (Starting) event()        {}
+func (Released) event()        {}
 func (Froze) event()           {}
 func (ImagesLeave) event()     {}
 func (HomeIsReady) event()     {}

@@ -108,6 +108,7 @@ func (h *Host) Adopt(k region.Found, guests []region.Found) error {
 	h.enter(family...)
 	for _, t := range tenants {
 		t.register()
+		h.Spawn(t.serve)
 		t.Guest.Step((*hostend.Machine).Begin)
 		t.copier.retry()
 		h.Log.Info("adopted a guest", "process", t.Guest.Process, "epoch", t.Guest.Epoch, "pid", t.Guest.PID)

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"slices"
 	"testing"
 	"time"
 
@@ -118,4 +119,33 @@ func TestMemberKilledAsItArrives(t *testing.T) {
 		_, err := c.Shell("n2", cluster.Root, fmt.Sprintf(`kill -KILL $(grep -shP '^NSpid:\t\d+\t%d$' /proc/[0-9]*/status | cut -f2)`, page.All[1].pid))
 		return err
 	})
+}
+
+// TestHostDiesBeforeRelease kills the host's agent after Commit, while the guests still depend on it.
+// They have never run, so the family must continue at home, although it has no copy.
+func TestHostDiesBeforeRelease(t *testing.T) {
+	cluster.Parallel(t)
+	c, page := startPages(t, "unreleased")
+	point := ferry.BeforeRelease.Name()
+	if err := c.Arm("n2", point+" block"); err != nil {
+		t.Fatal(err)
+	}
+	go func() { _, _ = c.Migrate("n1", cluster.User1, page.PID(), "n2") }() // the pages show the result
+	if _, ok := wait.Until(wait.Patience, func() bool { return c.Hit("n2", point) }); !ok {
+		t.Fatal("the family does not move")
+	}
+	time.Sleep(time.Second) // the host must not attach in this time
+	if _, err := c.AgentKill("n2"); err != nil {
+		t.Fatal(err)
+	}
+	for _, member := range page.All {
+		runsAtHome := func() bool {
+			since := time.Now()
+			time.Sleep(200 * time.Millisecond)
+			return slices.Equal(member.Running(since), []int{member.Home})
+		}
+		if _, ok := wait.Until(time.Minute, runsAtHome); !ok {
+			t.Fatalf("process %d does not continue at home\n%s", member.pid, c.Says(member.pid))
+		}
+	}
 }
