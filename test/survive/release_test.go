@@ -40,6 +40,9 @@ func besideRelease(t *testing.T, commit string) {
 			s, err := Up(lab.Options{Name: "release", Mosixd: chooser, Bind: []string{agents}})
 			must(t, err)
 			defer func() { must(t, s.Down()) }()
+			if commit == "0235e809" && role == "host" { // it logs an error if the tour kills a guest that is getting a signal
+				s.ExpectErrors(`@n1 err="the process has ended (ptrace seize on`)
+			}
 			must(t, s.runsAgent(node, "released"))
 			mixes := []Mix{Full(), Quiet(), Full().With(Mix{"threads": 1, "relay": 0, "thread": 0})}
 			must(t, s.withJobs(Watch{}, mixes, func(jobs []*Job) error {
