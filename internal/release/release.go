@@ -5,7 +5,7 @@ package release
 import "runtime/debug"
 
 // Number is the release that this tree builds. The Makefile reads this line.
-const Number = "0.5"
+const Number = "0.6"
 
 // Build describes the sources of a program.
 type Build struct {

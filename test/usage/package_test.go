@@ -31,7 +31,7 @@ func buildDownloads(t *testing.T) string {
 	dir := filepath.Join(t.TempDir(), "downloads")
 	check(t, os.Mkdir(dir, 0o755))
 	cmd := exec.Command("bash", "-ec", `for v in 1 2; do make -o build package BIN="$0" PACKAGES_DIR="$1" VERSION=$v; done
-		mkdir -p "$1"/checkout/bin; cp -r Makefile README.md LICENSE packaging bindings dashboards docs "$1"/checkout; cp "$0"/mosix{d,ctl} "$1"/checkout/bin`, bin, dir)
+		mkdir -p "$1"/checkout/bin; cp -r Makefile README.md CHANGELOG.md LICENSE packaging bindings dashboards docs "$1"/checkout; cp "$0"/mosix{d,ctl} "$1"/checkout/bin`, bin, dir)
 	cmd.Dir = source(t, ".")
 	if out, err := cmd.CombinedOutput(); err != nil {
 		t.Fatalf("%v\n%s", err, out)
