@@ -43,7 +43,7 @@ type away struct {
 
 // leave moves the process to a host.
 func (w *world) leave() {
-	p, blocks, begun := w.native, map[id.HomePID]uint32{}, map[id.HomePID]uint64{}
+	p, blocks := w.native, map[id.HomePID]uint32{}
 	until := map[id.HomePID]int64{}
 	y := &away{w: w, journal: newJournal(), state: stay.StateCommitted}
 	for _, t := range p.tasks {
@@ -73,11 +73,6 @@ func (w *world) leave() {
 	if w.script.Protect {
 		y.store = store{begun: true, snapshot: first.clone(), Copy: homeend.Copy{Number: hostend.FirstCopy}}
 	}
-	for i, t := range p.tasks {
-		if r := &first.Threads[i].Regs; isPartial(*r) {
-			begun[t.tid], r.RAX = r.RAX, ^uint64(abi.ERestartNoInt-1)
-		}
-	}
 	if y.guest = w.restore(first, true); w.visit != nil {
 		y.guest.pages = w.visit.lastRound()
 	}
@@ -89,7 +84,7 @@ func (w *world) leave() {
 	y.startHome()
 	h := y.newHost(w.script.Protect)
 	h.halted, y.guest.halted = w.stopped, w.stopped
-	if h.m.Arrive(&first.Process, blocks, until, begun); w.script.Protect {
+	if h.m.Arrive(&first.Process, blocks, until); w.script.Protect {
 		h.m.Protect(&first.Process)
 	}
 	h.m.Begin()
@@ -98,8 +93,7 @@ func (w *world) leave() {
 // mayLeave is false while a thread has a partial result that only home could complete.
 func (p *process) mayLeave() bool {
 	return !slices.ContainsFunc(p.tasks, func(t *task) bool {
-		partial := t.at == inKernel && len(t.call.moved)+int(t.data.Total()) > 0 || t.at == returning && isPartial(t.regs)
-		return partial && (t.regs.OrigRAX == abi.SysRead || p.hasSignal(t))
+		return t.at == inKernel && len(t.call.moved)+int(t.data.Total()) > 0 || t.at == returning && isPartial(t.regs)
 	})
 }
 

@@ -405,7 +405,7 @@ func (h *home) serve(r *routine, s *stream, g *guest) {
 		return
 	}
 	a.conns[conn] = s
-	e := stay.Connect{Conn: conn, Stopped: a.isStopped(), CanConsent: !a.host.old}
+	e := stay.Connect{Conn: conn, Stopped: a.isStopped()}
 	a.wasStopped = a.wasStopped || e.Stopped
 	if a.hasCopy && g.adopted && h.w.fails() {
 		e.Doubt = "its host has lost count"

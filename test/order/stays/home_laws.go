@@ -31,7 +31,6 @@ type facts struct {
 
 	arrival    *arrival
 	landed     bool      // its last image has arrived
-	evictedAt  stay.Time // the last offer for an owner
 	failedAt   stay.Time // of the last homecoming
 	dismissed  bool      // a takeover has begun
 	rebuilding bool      // TakeOver is under way
@@ -74,7 +73,7 @@ func (s *shadow) checkLease() {
 
 // checkEviction follows each kill for an owner, and each drop of a copy. docs/limits.md has the exception.
 func (s *shadow) checkEviction() {
-	require(!s.evicted || !s.givenUp || s.host.old, LawEvicted, "the process is lost")
+	require(!s.evicted || !s.givenUp, LawEvicted, "the process is lost")
 }
 
 // checkEvent notes an event, before its actions. ok says that the machine has accepted it.
@@ -205,7 +204,7 @@ func (a *away) checkTask(task stay.HomeTask) {
 	case stay.SendRecall:
 		a.checkRecallFrame(x)
 	case stay.SendAskDrop:
-		require(a.unwanted && !a.host.old && x.Conn == a.serving, LawNeedless, "home asks to drop a copy")
+		require(a.unwanted && x.Conn == a.serving, LawNeedless, "home asks to drop a copy")
 	case stay.SendUnprotect:
 		require(!a.hasCopy, LawImage, "the host ends its copies while home relies on them")
 		a.toldOn = x.Conn
@@ -236,11 +235,11 @@ func (a *away) isInterrupted() bool {
 }
 
 // mustDropCopy leaves out a copy that needs the host's consent. checkEviction and unrest judge when that one goes.
-func (a *away) mustDropCopy() bool { return a.mayDropCopy() && (a.host.old || !a.protected) }
+func (a *away) mustDropCopy() bool { return a.mayDropCopy() && !a.protected }
 
 // mayDropCopy is false while home can see that the host relies on the copy.
 func (a *away) mayDropCopy() bool {
-	reliedOn := a.protected && (a.serving == 0 || a.host.old && a.w.now < a.evictedAt+2*recallAgain)
+	reliedOn := a.protected && a.serving == 0
 	return a.unwanted && a.isFree() && !a.needsTakeover() && !reliedOn
 }
 
@@ -347,9 +346,6 @@ func (m *arrival) judge() func(stay.Answer) {
 		if !x.isFree() || x.doomed && x.protected || x.dropping || m.NeedsCopy && !x.protected || m.Freezer {
 			return refused
 		}
-	}
-	if m.ForOwner {
-		a.evictedAt = a.w.now
 	}
 	a.refusedUntil = 0
 	if a.protected && !(m.ForCall && a.everUrged) {

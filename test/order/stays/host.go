@@ -16,7 +16,6 @@ type host struct {
 	*agent
 	w             *world
 	name          id.Node
-	old           bool     // it does not know the frame AskDrop
 	guests        []*guest // that its keepers list
 	stalledUntil  stay.Time
 	suspectedFrom stay.Time // when gossip notices the stall

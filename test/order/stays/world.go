@@ -300,7 +300,7 @@ func (w *world) build() {
 		w.processes = append(w.processes, &process{id: id.Process{Home: homeNode, PID: pid + 1}, inFamily: pid < 2})
 	}
 	for i, name := range []id.Node{"left", "right"} {
-		w.hosts[i] = &host{w: w, name: name, old: w.oneIn(3)}
+		w.hosts[i] = &host{w: w, name: name}
 		w.hosts[i].start()
 	}
 	w.startHome()
