@@ -2,10 +2,8 @@ package main
 
 import (
 	"encoding/binary"
-	"fmt"
 	"maps"
 	"math"
-	"os"
 	"slices"
 	"time"
 
@@ -20,7 +18,6 @@ const (
 	pageBytes    = 56
 	shareAddress = pageAddress + 32
 	magic        = 0x6e69646e617473
-	lineBytes    = 10
 )
 
 type page struct {
@@ -46,7 +43,6 @@ type workerID struct{ home, pid int }
 
 type worker struct {
 	instance
-	tasks  []time.Time // when it has finished each task
 	killed bool
 }
 
@@ -111,7 +107,7 @@ func (s *scheduler) schedule(now time.Time) error {
 	found, err := s.find()
 	ready := make([]float64, len(s.nodes))
 	for key, i := range found {
-		s.record(key, i, now)
+		s.record(key, i)
 		if i.ready(now) {
 			ready[i.node]++
 		}
@@ -132,33 +128,9 @@ func (s *scheduler) schedule(now time.Time) error {
 	return err
 }
 
-func (s *scheduler) record(key workerID, i instance, now time.Time) {
+func (s *scheduler) record(key workerID, i instance) {
 	if s.all[key] == nil {
 		s.all[key] = &worker{}
 	}
-	w := s.all[key]
-	w.instance = i
-	finished := int(i.Done / s.task.Seconds())
-	if i.ready(now) && finished < len(w.tasks) { // a takeover has lost these tasks, so their lines are not late
-		w.tasks = w.tasks[:finished]
-	}
-	for len(w.tasks) < finished {
-		w.tasks = append(w.tasks, now)
-	}
-}
-
-// lateness returns the age of the oldest line that is missing in any log. It opens no log, because a reader
-// can make mosix hurry.
-func (s *scheduler) lateness(now time.Time) (most time.Duration) {
-	for key, w := range s.all {
-		log, err := os.Stat(s.path(key.home, fmt.Sprint("/home/user1/log", key.pid)))
-		if err != nil || w.killed {
-			continue // not each kind of worker has a log
-		}
-		shown := int(log.Size() / lineBytes)
-		if shown < len(w.tasks) {
-			most = max(most, now.Sub(w.tasks[shown]))
-		}
-	}
-	return most
+	s.all[key].instance = i
 }

@@ -13,8 +13,8 @@ import (
 	"mosix/test/cluster"
 )
 
-const tableHead = `| row | emulated cores that work | home's link in, out (MB/s) | home's agent (cores) | failed moves | takeovers | killed | logs late | ps |
-|---|---|---|---|---|---|---|---|---|
+const tableHead = `| row | emulated cores that work | home's link in, out (MB/s) | home's agent (cores) | failed moves | takeovers | killed | ps |
+|---|---|---|---|---|---|---|---|
 `
 
 // sample has the counters of one moment. Its link is that of the first home.
@@ -89,37 +89,35 @@ func (s *scheduler) sample(now time.Time) (sample, error) {
 }
 
 // watch schedules the workers for the whole run, and prints its course. It returns an odd number of samples at
-// equal distances, and the greatest lateness of a log.
-func (s *scheduler) watch() (samples []sample, late time.Duration, err error) {
+// equal distances.
+func (s *scheduler) watch() (samples []sample, err error) {
 	const period = 500 * time.Millisecond
 	steps := 2 * max(min(s.seconds/4, 10), s.seconds/60, 1)
 	step := time.Duration(s.seconds) * time.Second / time.Duration(steps)
 	for due := time.Now(); len(samples) <= steps; {
 		if !pause(s.ctx, min(period, time.Until(due))) {
-			return nil, 0, errors.New("interrupted")
+			return nil, errors.New("interrupted")
 		}
 		now := time.Now()
 		if err := s.schedule(now); err != nil {
-			return nil, 0, err
+			return nil, err
 		}
 		if now.Before(due) {
 			continue
 		}
-		behind := s.lateness(now)
 		x, err := s.sample(now)
 		if err != nil {
-			return nil, 0, err
+			return nil, err
 		}
 		if len(samples) > 0 {
 			r := x.since(samples[len(samples)-1])
-			fmt.Printf("%4.0f s: %5.1f cores work; %3d workers, %3d away, %d still, %d killed; link %4.1f MB/s in, %4.1f out; home's agent %.2f cores, %d MiB; other agents %.2f; really idle %.2f; logs %.0f s late\n",
-				now.Sub(samples[0].at).Seconds(), r.cores, x.workers, x.away, r.still, x.killed, r.in, r.out, r.home, x.agents[0].Bytes>>20, r.others, r.idle, behind.Seconds())
+			fmt.Printf("%4.0f s: %5.1f cores work; %3d workers, %3d away, %d still, %d killed; link %4.1f MB/s in, %4.1f out; home's agent %.2f cores, %d MiB; other agents %.2f; really idle %.2f\n",
+				now.Sub(samples[0].at).Seconds(), r.cores, x.workers, x.away, r.still, x.killed, r.in, r.out, r.home, x.agents[0].Bytes>>20, r.others, r.idle)
 		}
 		samples = append(samples, x)
-		late = max(late, behind)
 		due = due.Add(step)
 	}
-	return samples, late, nil
+	return samples, nil
 }
 
 // measure returns the line of the table. Its rates are those of the second half.
@@ -128,7 +126,7 @@ func (o site) measure() (string, error) {
 	defer cancel()
 	disturbed := make(chan error, 1)
 	go func() { disturbed <- o.disturbHosts(ctx) }()
-	samples, late, err := newScheduler(o).watch()
+	samples, err := newScheduler(o).watch()
 	cancel()
 	if err := errors.Join(err, <-disturbed); err != nil {
 		return "", err
@@ -147,8 +145,8 @@ func (o site) measure() (string, error) {
 		fmt.Printf("moves of %s:\n%s", o.nodes[home].Name, t.add(string(metrics)))
 	}
 	r := last.since(samples[len(samples)/2])
-	return fmt.Sprintf("| %s | %.1f of %d | %.1f, %.1f | %.2f | %.0f of %.0f | %.0f | %d | %.0f s | %s |\n", o.name, r.cores, min(o.allCores(), o.homes*o.workers),
-		r.in, r.out, r.home, t.failed, t.moves, t.takeovers, last.killed, late.Seconds(), o.timePS()), nil
+	return fmt.Sprintf("| %s | %.1f of %d | %.1f, %.1f | %.2f | %.0f of %.0f | %.0f | %d | %s |\n", o.name, r.cores, min(o.allCores(), o.homes*o.workers),
+		r.in, r.out, r.home, t.failed, t.moves, t.takeovers, last.killed, o.timePS()), nil
 }
 
 func (o site) timePS() string {

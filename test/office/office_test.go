@@ -33,22 +33,6 @@ func TestRepeatedWorkDoesNotCount(t *testing.T) {
 	}
 }
 
-func TestLostTasksAreNotLate(t *testing.T) {
-	s := newScheduler(site{settings: settings{task: time.Second}})
-	see := func(now int64, tick, done float64) []time.Time {
-		s.record(workerID{}, instance{page: page{Busy: 1, Tick: tick, Done: done}}, time.Unix(now, 0))
-		return s.all[workerID{}].tasks
-	}
-	see(10, 10, 3)
-	if tasks := see(11, 5, 1); len(tasks) != 3 {
-		t.Errorf("a shadow's old page leaves %d of 3 tasks", len(tasks))
-	}
-	see(20, 20, 1)
-	if tasks := see(21, 21, 2); len(tasks) != 2 || tasks[0].Unix() != 10 || tasks[1].Unix() != 21 {
-		t.Errorf("after a takeover, the tasks have ended at %v", tasks)
-	}
-}
-
 func TestTally(t *testing.T) {
 	var got tally
 	got.add(`# TYPE mosix_moves_total counter
