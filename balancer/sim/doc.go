@@ -6,7 +6,4 @@
 // thread that computes until its work is done. Its home is the node where it was started. A move
 // stops it for a fixed time plus the time to copy its memory. All times are on the simulated clock,
 // which starts at 0. Work is in CPU seconds of a standard processor.
-//
-// Run gives each transfer a whole link. RunOffice simulates a single home in more detail: its moves and
-// copies take turns on a shared link, and its agent needs CPU time.
 package sim

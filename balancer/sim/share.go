@@ -34,8 +34,6 @@ type job struct {
 	talk    agent.Talk
 	habits
 	lost bool // a crash or an expired lease has killed it
-
-	then func() // a server calls it at the end of the job
 }
 
 type departure struct {

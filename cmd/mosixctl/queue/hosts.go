@@ -77,7 +77,7 @@ func (h *Hosts) ask(ctx context.Context, upTo time.Time, insist bool) {
 	if h.silent.Store(err != nil); err == nil {
 		h.note(moves.Moves, h.noted)
 		h.noted = h.asked
-		h.gap.Store(int64(GapAfter(moves.Moves)))
+		h.gap.Store(int64(gapAfter(moves.Moves)))
 	}
 }
 

@@ -20,8 +20,8 @@ const (
 	gapFactor = 2
 )
 
-// GapAfter returns the time between the starts of two jobs that must leave. moves are those of home, the oldest first.
-func GapAfter(moves []api.Move) time.Duration {
+// gapAfter returns the time between the starts of two jobs that must leave. moves are those of home, the oldest first.
+func gapAfter(moves []api.Move) time.Duration {
 	var took []time.Duration
 	for i := len(moves) - 1; i >= 0 && len(took) < paceMoves; i-- {
 		if m := moves[i]; m.From == m.Home && m.Result == api.ResultMoved {

@@ -33,7 +33,7 @@ func TestOneSlowMoveDoesNotSetThePace(t *testing.T) {
 	for _, ms := range []float64{80, 90, 5000} {
 		moves = append(moves, api.Move{Home: "n1", From: "n1", Result: api.ResultMoved, TotalMS: ms})
 	}
-	if got := GapAfter(moves); got != gapFactor*90*time.Millisecond {
+	if got := gapAfter(moves); got != gapFactor*90*time.Millisecond {
 		t.Errorf("the gap is %v", got)
 	}
 }

@@ -58,7 +58,7 @@ func (a *App) Run(root *cobra.Command, args []string) int {
 	switch {
 	case told && code == ExitUsage:
 		usage := cmd.UseLine()
-		if needsSubcommand(cmd) {
+		if cmd.HasSubCommands() {
 			usage = cmd.CommandPath() + " COMMAND"
 		}
 		fmt.Fprintf(a.Err, "Usage: %s\nTry '%s --help'.\n", usage, cmd.CommandPath())
@@ -84,11 +84,6 @@ var (
 	noneWanted = regexp.MustCompile(`^unknown command ("[^"]*") for `)
 )
 
-// needsSubcommand is false for a command like sim, whose usage line says that flags are enough.
-func needsSubcommand(c *cobra.Command) bool {
-	return c.HasSubCommands() && !strings.HasSuffix(c.Use, "[flags]")
-}
-
 // plainUsage rewrites errors of cobra about the number of arguments.
 func plainUsage(cmd *cobra.Command, err error) error {
 	var run runError
@@ -103,7 +98,7 @@ func plainUsage(cmd *cobra.Command, err error) error {
 	if m := exclusive.FindStringSubmatch(err.Error()); m != nil {
 		return fmt.Errorf("--%s and --%s cannot be used together", m[1], m[2])
 	}
-	if m := noneWanted.FindStringSubmatch(err.Error()); m != nil && !needsSubcommand(cmd) && name != "help" {
+	if m := noneWanted.FindStringSubmatch(err.Error()); m != nil && !cmd.HasSubCommands() && name != "help" {
 		return fmt.Errorf("%s takes no arguments, and got %s", name, m[1])
 	}
 	return err
