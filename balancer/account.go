@@ -35,7 +35,7 @@ const (
 // venture describes a process that would leave its home.
 type venture struct {
 	cost     budget.Cost   // of others of its kind
-	forced   float64       // see Protection.Forced
+	copies   Protection    // what it needs as a guest
 	life     time.Duration // the CPU time that it is expected to have ahead
 	ready    time.Duration // how long it has been computing, by the clock
 	stream   time.Duration // see Birth.Stream
@@ -55,9 +55,8 @@ func (v View) tooDear(x venture, n float64) string {
 	if x.cost.CPU > dearest {
 		return fmt.Sprintf("others of its kind have cost this node %.1f s of CPU time for each second that they computed elsewhere", x.cost.CPU)
 	}
-	guess := v.Budget.Scale * budget.Events{Calls: x.forced, Copies: x.forced}.Burden()
-	if guess > dearestGuess {
-		return fmt.Sprintf("its messages would force %.0f copies for each second that it computes elsewhere, which cost this node %.1f s of CPU time", x.forced, guess)
+	if v.Budget.Scale*x.copies.burden() > dearestGuess {
+		return x.copies.tooOften()
 	}
 	if v.Budget.Allowed >= v.Self.CPUs+1 { // the agent moves it on a processor that programs do not use
 		return ""

@@ -114,7 +114,6 @@ func TestBriefProcessesEarnTheirFirstMove(t *testing.T) {
 
 func TestForcedCopiesArePricedBeforeTheMove(t *testing.T) {
 	host := behind(gige, "n2", 0)
-	host.Protects = true
 	v := balancer.View{Self: balancer.Node{Name: "n1", CPUs: 1, Speed: 1, Now: 5}, Nodes: []balancer.Node{host}, Budget: budget.Use{Scale: 1}}
 	for protection, leaves := range map[balancer.Protection]bool{{On: true, Forced: 100}: true, {On: true, Forced: 170}: false, {Forced: 170}: true} {
 		got := balancer.NewDefault().Place(v, balancer.Birth{Life: time.Minute, Protection: protection}, nil, time.Hour, rand.New(rand.NewPCG(1, 1)))

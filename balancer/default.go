@@ -254,7 +254,7 @@ func (p Default) ask(ts []target, rng *rand.Rand) []target {
 func (p Default) Place(v View, b Birth, told []Told, now time.Duration, rng *rand.Rand) Placement {
 	load := v.Self.Now + v.Self.Capacity().Of(1)
 	here, shared := v.Self.local(v.Self.Capacity().Slowdown(load)), v.Self.sharedGain(load)
-	start := venture{cost: b.Charged, forced: b.Protection.forced(), life: b.Life, ready: b.Ready, stream: b.Stream, asked: b.Asked, bytes: b.Bytes - min(b.Files, b.Bytes), compared: b.Libraries}
+	start := venture{cost: b.Charged, copies: b.Protection, life: b.Life, ready: b.Ready, stream: b.Stream, asked: b.Asked, bytes: b.Bytes - min(b.Files, b.Bytes), compared: b.Libraries}
 	if why := v.tooDear(start, load); why != "" {
 		return Placement{Done: true, Why: why}
 	}

@@ -248,7 +248,7 @@ func (m Mosix) judge(v View, c Candidate, t target, n float64, now time.Duration
 		return no("it may not move to %s: %s", t.Name, why)
 	}
 	if m.priced && c.Process.Home == v.Self.Name {
-		x := venture{cost: c.Charged, forced: c.Protection.forced(), life: c.CPU, ready: max(min(c.Ready, c.Residency), c.CPU), bytes: c.Bytes - min(c.Files, c.Bytes)}
+		x := venture{cost: c.Charged, copies: c.protection(t.Node), life: c.CPU, ready: max(min(c.Ready, c.Residency), c.CPU), bytes: c.Bytes - min(c.Files, c.Bytes)}
 		if why := v.tooDear(x, n); why != "" {
 			return no("%s", why)
 		}
@@ -283,6 +283,10 @@ func (m Mosix) judge(v View, c Candidate, t target, n float64, now time.Duration
 	if g.value -= waits; g.value <= g.needed {
 		if waits == 0 {
 			return no("slowdown %.2f here and %.2f on %s differ by less than %.2f", g.here, g.there, t.Name, g.needed)
+		}
+		forced := c.protection(t.Node).PriceOn(t.Node, c.CPU).Forced
+		if g.value+forced > g.needed { // it would gain without these copies
+			return no("%s", c.Protection.tooOften())
 		}
 		what := "its calls to home"
 		if c.Protection.On {

@@ -20,9 +20,9 @@ import (
 // TestStories plays the transcripts in testdata. Verbs:
 //
 //	self NAME, node NAME   cpus= speed= exported= mean= true= age= free= total= promised= falls= unfit=
-//	                       protects, whole; mbit= rtt= (its link)
+//	                       whole; mbit= rtt= (its link)
 //	process PID@HOME       cpu= ready= last= bytes= residency= left=NODE/AGO unmovable= talk= written= (MiB/s)
-//	                       protect, held, forced= piped= (MiB/s) forks=
+//	                       protect, forced= forks=
 //	price PID@HOME         the same arguments: the price of its protection on the cheapest node
 //	place PID@HOME         the same arguments: whom policy default asks for a new process with that CPU time ahead
 //	attempt PID@HOME NODE  at= outcome= ready=
@@ -158,7 +158,7 @@ func (a args) node() balancer.Node {
 		Name: id.Node(a.d.CmdArgs[0].Key), CPUs: a.number("cpus", 0.5), Speed: a.number("speed", 1), Exported: a.number("exported", l),
 		Mean: a.number("mean", l), True: a.number("true", l), Load: l, Now: l, Age: a.duration("age", time.Second), MemFree: a.bytes("free", 1<<30),
 		MemTotal: a.bytes("total", 2<<30), MemPromised: a.bytes("promised", 0), MemFalls: a.bytes("falls", 0), Unfit: a.text("unfit", ""),
-		Protects: a.d.HasArg("protects"), WholeCopies: a.d.HasArg("whole"), Link: balancer.Link{RoundTrip: a.duration("rtt", 0), Bandwidth: a.number("mbit", 0) * 1e6 / 8},
+		WholeCopies: a.d.HasArg("whole"), Link: balancer.Link{RoundTrip: a.duration("rtt", 0), Bandwidth: a.number("mbit", 0) * 1e6 / 8},
 	}
 }
 
@@ -169,8 +169,8 @@ func (a args) candidate() balancer.Candidate {
 		Waited: a.duration("waited", 0), Fellows: int(a.number("fellows", 0)), Charged: budget.Cost{CPU: a.number("charged", 0), Link: a.number("onlink", 0)},
 		Talk: a.number("talk", 0), Written: a.number("written", 0) * (1 << 20),
 	}
-	c.Protection = balancer.Protection{On: a.d.HasArg("protect"), Bytes: c.Bytes, Forced: a.number("forced", 0), Piped: a.number("piped", 0) * (1 << 20),
-		Held: a.d.HasArg("held"), Forks: a.number("forks", 0), Grown: a.bytes("grown", 0)}
+	c.Protection = balancer.Protection{On: a.d.HasArg("protect"), Bytes: c.Bytes, Forced: a.number("forced", 0),
+		Forks: a.number("forks", 0), Grown: a.bytes("grown", 0)}
 	if l := a.text("left", ""); l != "" {
 		node, ago, _ := strings.Cut(l, "/")
 		v, err := time.ParseDuration(ago)

@@ -103,14 +103,16 @@ func TestLateCompilerStays(t *testing.T) {
 	}
 }
 
-// A stream of 40 MB/s pays if the pipe has one reader. In a pool each of its reads forces a copy.
-func TestSharedInputIsDear(t *testing.T) {
+// Each read of a stream from a pipe forces a copy.
+func TestStreamFromAPipeIsDear(t *testing.T) {
 	host := balancer.Node{Link: balancer.Link{RoundTrip: 200 * time.Microsecond, Bandwidth: 118e6}}
-	for _, shares := range []bool{false, true} {
-		e := Exposure{On: true, Private: 1 << 20, SharesInput: shares}
-		e.Holds("pipe:[1]", true, false)
-		if price := e.protection(balancer.Rates{}, output{streamed: 40e6}, false).PriceOn(host, time.Minute); (price.Total() > 1) != shares {
-			t.Errorf("shared is %v, and the price %v", shares, price)
+	stream := Traffic{Calls: 600, Bytes: 600 * pipeSize, Guessed: true}.outputPer(time.Second)
+	for input, dear := range map[string]bool{"pipe:[1]": true, "/data": false} {
+		e := Exposure{On: true, Private: 1 << 20}
+		e.Holds(input, true, false)
+		price := e.protection(balancer.Rates{}, stream, false).PriceOn(host, time.Minute)
+		if (price.Total() > 1) != dear {
+			t.Errorf("input from %s costs %v", input, price)
 		}
 	}
 }

@@ -32,6 +32,9 @@ func (t Traffic) since(was Traffic) Traffic {
 		Writes: added(t.Writes, was.Writes), Written: added(t.Written, was.Written), Guessed: t.Guessed}
 }
 
+// reads returns the Calls that are no Writes.
+func (t Traffic) reads() uint64 { return t.Calls - min(t.Writes, t.Calls) }
+
 // hiddenCalls is how many calls come with each read of a program that loads its modules: stat, open, lseek and close.
 const hiddenCalls = 4
 
@@ -39,7 +42,7 @@ const hiddenCalls = 4
 // large pieces.
 func (t Traffic) pieces() uint64 {
 	const block, large = 512, 32 << 10
-	reads, bytes := t.Calls-min(t.Writes, t.Calls), t.Bytes-min(t.Written, t.Bytes)
+	reads, bytes := t.reads(), t.Bytes-min(t.Written, t.Bytes)
 	if streams := bytes >= reads*block && bytes%block == 0 || bytes >= reads*large; streams || !t.Guessed {
 		return 0
 	}
@@ -49,7 +52,8 @@ func (t Traffic) pieces() uint64 {
 // outputPer divides the reads and writes by the CPU time cpu.
 func (t Traffic) outputPer(cpu time.Duration) output {
 	s := cpu.Seconds()
-	out := output{calls: float64(t.Writes) / s, bytes: float64(t.Written) / s, messages: float64(t.Calls-min(t.Writes, t.Calls)) / s}
+	reads := float64(t.reads()) / s
+	out := output{calls: float64(t.Writes) / s, bytes: float64(t.Written) / s, reads: reads, messages: reads}
 	if t.Guessed && t.pieces() == 0 {
 		out.messages, out.streamed = 0, float64(t.Bytes-min(t.Written, t.Bytes))/s
 	}
@@ -67,13 +71,14 @@ type Talk struct {
 	Sends  balancer.Rates // a moving average
 	Waited time.Duration  // see balancer.Candidate.Waited
 
-	out         output  // a moving average
-	waits, used float64 // seconds in transit, and seconds of CPU time; sums in which old periods fade
-	known       bool    // Sends was measured
-	seen        bool    // updated in this period
-	did         Traffic
-	cpu, at     time.Duration
-	excused     time.Duration // see excuse
+	out           output // a moving average
+	reads, writes rhythm
+	waits, used   float64 // seconds in transit, and seconds of CPU time; sums in which old periods fade
+	known         bool    // Sends was measured
+	seen          bool    // updated in this period
+	did           Traffic
+	cpu, at       time.Duration
+	excused       time.Duration // see excuse
 }
 
 const (
@@ -117,8 +122,11 @@ func (t *Talk) Look(did Traffic, cpu, now time.Duration) {
 		mix(&t.Sends.Calls, r.Calls)
 		mix(&t.Sends.Bytes, r.Bytes)
 		mix(&t.Sends.Forks, r.Forks)
+		mix(&t.out.reads, out.reads)
 		mix(&t.out.messages, out.messages)
 		mix(&t.out.streamed, out.streamed)
+		t.reads.note(out.reads > 0, cpu)
+		t.writes.note(out.calls > 0, cpu)
 		t.countLoss(waited, time.Duration(did.Charged*float64(used)), used, now-t.at, did.Calls-was.Calls)
 		t.known = true
 	}

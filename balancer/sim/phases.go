@@ -9,10 +9,11 @@ import (
 
 // Phase is a part of a job's life. Its rates are per second of work.
 type Phase struct {
-	Work  float64 // CPU seconds of a standard processor
-	Reads float64 // the calls that /proc counts
-	Calls float64 // all calls for which a guest waits
-	Forks bool    // it ends with a call for which a guest comes home
+	Work   float64 // CPU seconds of a standard processor
+	Reads  float64 // the calls that /proc counts, without Writes
+	Calls  float64 // all calls for which a guest waits, without Writes
+	Writes float64 // each forces a copy of a protected guest
+	Forks  bool    // it ends with a call for which a guest comes home
 }
 
 // habits has the calls of a job, and what its home has learned from them.
@@ -20,6 +21,7 @@ type habits struct {
 	phases  []Phase // the present one, and those to come; empty: Config.Calls holds
 	counted float64 // the work up to which the totals count
 	reads   float64
+	writes  float64
 	stay    agent.Stay // the present one, while it is away
 	account agent.Account
 	rested  time.Duration // at home before that stay
@@ -38,9 +40,10 @@ func (c *cluster) phaseOf(j *job) Phase {
 func (c *cluster) traffic(j *job, work float64) agent.Traffic {
 	more := max(work-j.counted, 0)
 	j.counted, j.reads = j.counted+more, j.reads+more*c.phaseOf(j).Reads
+	j.writes += more * c.phaseOf(j).Writes
 	j.stay.CPU += time.Duration(more * 1e9)
 	j.stay.Waited += time.Duration(more * j.waits * 1e9)
-	return agent.Traffic{Calls: uint64(j.reads), Waited: j.stay.Waited, Guessed: len(j.phases) > 0 && j.at == j.home}
+	return agent.Traffic{Calls: uint64(j.reads) + uint64(j.writes), Writes: uint64(j.writes), Waited: j.stay.Waited, Guessed: len(j.phases) > 0 && j.at == j.home}
 }
 
 // waitsOn returns job.waits for the node n.
@@ -48,7 +51,8 @@ func (c *cluster) waitsOn(n *node, j *job) float64 {
 	if n == j.home {
 		return 0
 	}
-	return c.link(n, j.home).Wait(balancer.Rates{Calls: c.phaseOf(j).Calls}) + c.copying(j, n)
+	phase := c.phaseOf(j)
+	return c.link(n, j.home).Wait(balancer.Rates{Calls: phase.Calls + phase.Writes}) + c.copying(j, n)
 }
 
 // nextPhase continues j on n, whose phase has ended. It returns false after the last one.
