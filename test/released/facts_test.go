@@ -17,7 +17,7 @@ var (
 	sample     = regexp.MustCompile(`^(mosix_\w+)(\{.*\})? `)
 	label      = regexp.MustCompile(`(\w+)="`)
 
-	// byChance matches the keys that an answer has only at times. types.txt has those of package api.
+	// byChance matches the keys that an answer has only at times.
 	byChance = regexp.MustCompile(`\.(link_\w+|links(\[\])?|(warnings|remarks)\[\].*|inputs\b.*|(today|week)\.(users|nodes).*|progress\b.*|detail|` +
 		`(jobs\[\]\.refusals|unfit)\[\].*|probes\[\]\.error|moves\[\]\.saved_seconds)$`)
 )

@@ -28,6 +28,9 @@ func (c command) facts(t *testing.T) []string {
 	}
 	facts := []string{name}
 	_, flags, _ := strings.Cut(help, "\nFlags:\n")
+	if len(c) > 1 && (c[1] == "sim" || c[1] == "bench") {
+		flags = "" // alone.txt has those that the manual names
+	}
 	for _, m := range flagLine.FindAllStringSubmatch(flags, -1) {
 		short, long := m[1], m[2]
 		if len(c) > 1 && (long == "--help" || long == "--socket") {

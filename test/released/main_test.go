@@ -46,7 +46,7 @@ func TestMain(m *testing.M) {
 
 func runTests(m *testing.M) (err error) {
 	flag.Parse()
-	if *record != "" && os.Getenv(cluster.BinEnv) == "" {
+	if *record && os.Getenv(cluster.BinEnv) == "" {
 		return fmt.Errorf("-record needs the programs of a release: set %s to their directory", cluster.BinEnv)
 	}
 	if bin, err = os.MkdirTemp("", "mosix-released-"); err != nil {

@@ -9,33 +9,23 @@ import (
 	"testing"
 )
 
-var record = flag.String("record", "", "add the facts of the programs in MOSIX_BIN to testdata, as those of this `release`")
+var record = flag.Bool("record", false, "replace the facts in testdata with those of the programs in MOSIX_BIN")
 
-const (
-	indent = "    "
-	since  = "  # since " // between a fact and the first release that has shown it
-)
+const indent = "    "
 
 // entry is a line of a record that is not indented, with the facts below it.
 type entry struct {
 	line  string
 	facts []string
-	text  string // of the facts, with their releases
 }
 
 func (e entry) isSubject() bool { return e.line != "" && !strings.HasPrefix(e.line, "#") }
 
 func readRecord(t *testing.T, path string) (entries []entry) {
-	text, err := os.ReadFile(path)
-	if err != nil {
-		t.Fatal(err)
-	}
-	for line := range strings.Lines(string(text)) {
+	for line := range strings.Lines(readFile(t, path)) {
 		line = strings.TrimSuffix(line, "\n")
 		if fact, ok := strings.CutPrefix(line, indent); ok {
 			last := &entries[len(entries)-1]
-			last.text += line + "\n"
-			fact, _, _ = strings.Cut(fact, since)
 			last.facts = append(last.facts, fact)
 		} else {
 			entries = append(entries, entry{line: line})
@@ -44,36 +34,67 @@ func readRecord(t *testing.T, path string) (entries []entry) {
 	return entries
 }
 
+func readFile(t *testing.T, path string) string {
+	text, err := os.ReadFile(path)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return string(text)
+}
+
 // observer returns the facts of a subject, and the output that they come from.
 type observer func(subject string) (facts []string, output string)
 
-// compare observes the subjects of a record in their order, and reports each fact that is lost.
+// compare observes the subjects of a record in their order, and reports each fact that is lost without a break.
 func compare(t *testing.T, name string, observe observer) {
 	path := filepath.Join("testdata", name)
-	var next strings.Builder
+	if *record {
+		rewrite(t, path, observe)
+		return
+	}
+	unused := breaksOf(name)
 	for _, e := range readRecord(t, path) {
-		next.WriteString(e.line + "\n" + e.text)
 		if !e.isSubject() {
 			continue
 		}
-		facts, output := observe(e.line)
-		added := slices.DeleteFunc(slices.Clone(facts), func(f string) bool { return slices.Contains(e.facts, f) })
-		if *record != "" {
-			for _, fact := range added {
-				next.WriteString(indent + fact + since + *record + "\n")
-			}
-			t.Logf("%s\n%s", e.line, output)
-		} else if len(e.facts) == 0 {
+		if len(e.facts) == 0 {
 			t.Errorf("%s: %s\nhas no facts: record them with the programs of the release", path, e.line)
 		}
-		if lost := lacking(e.facts, facts); len(lost) > 0 {
+		facts, output := observe(e.line)
+		lost := lacking(e.facts, facts)
+		for _, b := range breaksOf(name) {
+			covered := b.covers(e.line)
+			if slices.ContainsFunc(lost, covered) {
+				lost = slices.DeleteFunc(lost, covered)
+				unused = slices.DeleteFunc(unused, func(other breach) bool { return other == b })
+			}
+		}
+		if len(lost) > 0 {
+			added := lacking(facts, e.facts)
 			t.Errorf("%s: %s\nreleased, and now lost or changed:\n%snot in the record:\n%soutput:\n%.2000s", path, e.line, indented(lost), indented(added), output)
 		}
 	}
-	if *record != "" && !t.Failed() {
-		if err := os.WriteFile(path, []byte(next.String()), 0o644); err != nil {
-			t.Fatal(err)
+	for _, b := range unused {
+		t.Errorf("%+v breaks no fact: remove it from the list", b)
+	}
+}
+
+// rewrite replaces the facts of a record with those that observe returns.
+func rewrite(t *testing.T, path string, observe observer) {
+	var text strings.Builder
+	for _, e := range readRecord(t, path) {
+		text.WriteString(e.line + "\n")
+		if e.isSubject() {
+			facts, output := observe(e.line)
+			text.WriteString(indented(facts))
+			t.Logf("%s\n%s", e.line, output)
 		}
+	}
+	if t.Failed() {
+		return
+	}
+	if err := os.WriteFile(path, []byte(text.String()), 0o644); err != nil {
+		t.Fatal(err)
 	}
 }
 

@@ -3,7 +3,6 @@ package released
 import (
 	"context"
 	"errors"
-	"flag"
 	"fmt"
 	"os"
 	"os/exec"
@@ -19,8 +18,6 @@ import (
 	"mosix/test/cluster"
 )
 
-var long = flag.Bool("long", false, "also run the benchmarks and the demo, which takes minutes")
-
 // A scene is a record whose subjects are commands for bash. The prompt says where one runs:
 //
 //	$ COMMAND      on this machine, in a directory of the scene
@@ -34,12 +31,12 @@ var step = regexp.MustCompile(`^(n\d)?([$#]) (.*?)(?: # (lines|values (.*)))?$`)
 
 const nobody = 65534
 
-// oldest is the first release with a record.
-const oldest = "0.3"
+// recorded is the release whose interface the record has.
+const recorded = "0.5"
 
 func TestWithoutRoot(t *testing.T) {
 	t.Parallel()
-	s := newScene(t, oldest)
+	s := newScene(t, recorded)
 	if os.Geteuid() == 0 {
 		feature.Need(t, feature.OtherUsers)
 		s.user = &syscall.Credential{Uid: nobody, Gid: nobody}
@@ -53,18 +50,12 @@ func TestWithoutRoot(t *testing.T) {
 func TestInLabs(t *testing.T) {
 	t.Parallel()
 	cluster.Need(t)
-	names := []string{"processes", "membership", "state-0.3", "state-0.4"}
-	if *long {
-		names = append(names, "long")
-	}
-	for _, name := range names {
+	for _, name := range []string{"processes", "membership", "state-0.3", "state-0.4", "state-0.5"} {
 		t.Run(name, func(t *testing.T) {
-			if name != "long" { // benchmarks need the processors
-				t.Parallel()
-			}
+			t.Parallel()
 			release, isState := strings.CutPrefix(name, "state-")
 			if !isState {
-				release = oldest
+				release = recorded
 			}
 			s := newScene(t, release)
 			s.lab = fmt.Sprintf("%s-%d", strings.ReplaceAll(name, ".", ""), os.Getpid())
@@ -127,16 +118,12 @@ func (s *scene) observe(subject string) (facts []string, output string) {
 }
 
 func (s *scene) run(args []string) (status int, stdout, stderr string) {
-	limit := time.Minute
-	if *long {
-		limit *= 10
-	}
-	ctx, cancel := context.WithTimeout(s.t.Context(), limit)
+	ctx, cancel := context.WithTimeout(s.t.Context(), time.Minute)
 	defer cancel()
 	var out, complaints strings.Builder
 	c := exec.CommandContext(ctx, args[0], args[1:]...)
 	c.Dir, c.Stdout, c.Stderr, c.WaitDelay = s.dir, &out, &complaints, time.Second
-	c.Env = append(os.Environ(), "PATH="+bin+":"+os.Getenv("PATH"), "MOSIX_LAB="+s.lab)
+	c.Env = append(os.Environ(), "PATH="+bin+":"+os.Getenv("PATH"), "MOSIX_LAB="+s.lab, "HOME="+s.dir)
 	c.SysProcAttr = &syscall.SysProcAttr{Credential: s.user}
 	if err := c.Run(); c.ProcessState == nil || ctx.Err() != nil {
 		s.t.Fatalf("%s: %v\n%s", args[len(args)-1], err, &complaints)

@@ -21,11 +21,7 @@ func TestProgramsNameTheirRelease(t *testing.T) {
 }
 
 func TestManualListsTheRelease(t *testing.T) {
-	page, err := os.ReadFile("../../docs/install.md")
-	if err != nil {
-		t.Fatal(err)
-	}
-	if !strings.Contains(string(page), "\n| "+release.Number+" | this tree |\n") {
+	if !strings.Contains(readFile(t, "../../docs/install.md"), "\n| "+release.Number+" | this tree |\n") {
 		t.Errorf("the table of releases in docs/install.md lacks %s", release.Number)
 	}
 }

@@ -23,7 +23,7 @@ for n in n1 n2 n3; do
 done
 on n1 root 'soon prints "n2 +alive" mosixctl status; soon prints "n3 +alive" mosixctl status; mosixctl cluster promote n2'
 token() { on "$1" root "mosixctl cluster token --valid 365d --machines $2" | grep -o 'mosix-.*'; }
-on n4 root "mosixctl cluster join --config \$config $(token n2 1)"
+token n2 1 | on n4 root 'mosixctl cluster join - --config $config'
 
 # Gains, the history of a job, and that of a program.
 on n1 user1 'soon prints "n2 +alive +[0-9]" mosixctl status
@@ -35,6 +35,11 @@ until [ -e $dir/n1/id/programs.json ]; do sleep 1; done
 # A queue is interrupted. Its first job is unfinished, and the output of the others waits.
 on n1 user1 'mosixctl run -j 3 --joblog jobs.log "until [ {} != a -o -e go ]; do sleep 1; done; echo {}; echo {} >>ran; [ {} != c ]" ::: a b c &
 	soon awk "END { exit NR < 3 }" jobs.log; kill $!; wait $! || true'
+
+# A detached queue is cancelled. Its second job is unfinished, and the output of the third one waits.
+on n1 user1 'mkdir sweep; cd sweep; queue=$(env -i HOME=$HOME PATH=$PATH WORD=kept mosixctl run -j 3 --detach \
+		"until [ {} != y -o -e go ]; do sleep 1; done; echo {} \$WORD; echo {} >>ran; [ {} != z ]" ::: x y z)
+	soon prints " 2/3 " mosixctl jobs; mosixctl jobs cancel $queue'
 
 # SIGTERM saves a job. Its program needs no library, and is removed, so a restart takes the saved one.
 on n1 user1 'mkdir job; cd job; cc -Os -static -nostdlib -fno-stack-protector -s -Wl,--build-id=none -o golden -x c -
@@ -55,4 +60,4 @@ token n1 1 >"$files/token"
 save run n1 /run/mosix locks.json
 for n in n4 n2 n1; do on $n root 'mosixctl agent stop --config $config'; done
 for n in n1 n2 n3; do save $n $n '$state' '--exclude mosixd.log .'; done
-save home n1 /home/user1 'ended jobs.log jobs.log.output job'
+save home n1 /home/user1 'ended jobs.log jobs.log.output job sweep .local'
