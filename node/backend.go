@@ -14,6 +14,7 @@ import (
 	"mosix/balancer"
 	"mosix/balancer/agent"
 	"mosix/balancer/leave"
+	"mosix/internal/config"
 	"mosix/internal/id"
 	"mosix/internal/image"
 	"mosix/internal/procfs"
@@ -274,7 +275,7 @@ func (cs *commands) Migrate(ctx context.Context, asker control.Asker, req api.Mi
 	if err != nil {
 		return api.MigrateResult{}, err
 	}
-	o := home.Order{Cause: api.CauseCommand, Strategy: req.Strategy, Alone: req.Alone, Asker: rightsOf(asker, req.AllowPrivileged), Asking: ctx}
+	o := home.Order{Cause: api.CauseCommand, Strategy: req.Strategy, Protect: config.Protect(req.Protect), Alone: req.Alone, Asker: rightsOf(asker, req.AllowPrivileged), Asking: ctx}
 	if s, _ := cs.home.State(p); s.Where != "" && !asker.Root() && asker.UID != s.UID {
 		return api.MigrateResult{PID: p.PID, Home: cs.name, From: s.Where, To: id.Node(req.To), Result: api.ResultRefused,
 			Refusals: image.Refusals{{What: eligible.NotTraceable, Why: "The process belongs to another user; ask that user, or root."}}}, nil
@@ -366,6 +367,11 @@ func (cs *commands) explain(ctx context.Context, asker control.Asker, pid id.Hom
 		}
 	} else if len(fs) > 1 {
 		e.Refusals = rs
+	}
+	protected := cs.home.JudgeProtection(fs, home.Order{})
+	if e.Movable && len(protected) > 0 {
+		e.Movable = false
+		e.Refusals = append(e.Refusals, protected...)
 	}
 	if e.Movable {
 		for _, a := range f.Anchors(nil) {

@@ -115,7 +115,7 @@ func (n *Node) newHome() *home.Home {
 		Bandwidth:    n.links.own,
 		CopyDir:      filepath.Join(n.conf.StateDir, "copies"),
 		Kept:         n.balance.isKept,
-		Protect:      n.permits.protectOf,
+		Protect:      n.permits.protectWith,
 		Kind:         n.balance.births.kindOf,
 		LeaveParents: n.conf.LeaveParents,
 		Watcher:      n.past,

@@ -142,7 +142,7 @@ func judgeShared(r *refusals, f *Facts) {
 
 const (
 	notAnchored = "A process can leave up to 64 MiB of shared memory in 64 areas at home, if that holds no code or MPI messages and the target has a current agent."
-	openMPIWhy  = "It exchanges messages with other processes of its MPI job through shared memory. Once all ranks have started, mosixctl migrate moves the whole job. With OMPI_MCA_btl=tcp,self in the job's environment, ranks move one by one."
+	openMPIWhy  = "It exchanges messages with other processes of its MPI job through shared memory. Once all ranks have started, mosixctl migrate --protect off moves the whole job. With OMPI_MCA_btl=tcp,self in the job's environment, ranks move one by one."
 	pmixWhy     = "It is an MPI program that shares files with its launcher (PMIx); start it with PMIX_MCA_gds=hash in its environment, as mosixctl run does."
 	mappedWhy   = "It writes a file through a shared mapping, and other programs must see that at once. " + notAnchored
 )
@@ -225,5 +225,5 @@ func sharedWhy(k Kind, byFD bool) string {
 	case k == SharedFile:
 		return "It reads a file through a shared mapping while another program writes it; what is written would not be seen at a distance."
 	}
-	return "It shares memory with another process, and both must see each other's writes at once: they move together, by command (mosixctl migrate), and never by themselves. " + notAnchored
+	return "It shares memory with another process, and both must see each other's writes at once: they move together, by command (mosixctl migrate --protect off), and never by themselves. " + notAnchored
 }

@@ -13,6 +13,7 @@ import (
 	"strconv"
 	"time"
 
+	"mosix/internal/config"
 	"mosix/internal/id"
 	"mosix/internal/image"
 	"mosix/node/api"
@@ -292,6 +293,8 @@ func readMigrate(w http.ResponseWriter, r *http.Request) (api.MigrateRequest, er
 		return req, fmt.Errorf("pid = %d: want the number of a process", req.PID)
 	case req.To == "":
 		return req, fmt.Errorf("to is empty: want the name of a node, %q or %q", api.ToHome, api.ToBest)
+	case req.Protect != "" && !config.Protect(req.Protect).Valid():
+		return req, fmt.Errorf("protect = %q: want on, strict or off", req.Protect)
 	}
 	req.PID = AskerOf(r).means(req.PID)
 	switch req.Strategy {

@@ -74,8 +74,8 @@ type Options struct {
 	Surplus      func() uint64  // bytes by which copies may grow in memory
 	Bandwidth    func() float64 // of its link, in bytes per second; 0: not known
 	CopyDir      string         // has a directory for each copy that is on disk
-	// Protect returns what the configuration and the rules ask for a process.
-	Protect func(id.Process) config.Protect
+	// Protect returns what the configuration and the rules ask for a process. flag is Order.Protect.
+	Protect func(p id.Process, flag config.Protect) config.Protect
 	Kind    func(id.Process) budget.Kind // names the processes that share a bill
 
 	// Functions about other nodes:

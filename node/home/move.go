@@ -11,6 +11,7 @@ import (
 
 	"mosix/balancer/agent"
 	"mosix/homeproxy/shadow"
+	"mosix/internal/config"
 	"mosix/internal/id"
 	"mosix/internal/image"
 	"mosix/internal/kern"
@@ -35,6 +36,7 @@ type Order struct {
 	Cause    string
 	Reason   string // the balancer's reason for the move
 	Strategy string
+	Protect  config.Protect // the flag of mosixctl migrate, or ""
 	Asker    eligible.Asker
 	Auto     bool
 	Alone    bool    // leave behind the processes that share its memory
@@ -311,7 +313,7 @@ func (h *Home) judge(ctx context.Context, pid int, o Order) (fs []eligible.Facts
 		if fs, err = h.Members(pid, o, target); err != nil {
 			return fs, nil, err
 		}
-		rs = append(eligible.JudgeFamily(fs, o.Asker, target), judgeKernel()...)
+		rs = slices.Concat(eligible.JudgeFamily(fs, o.Asker, target), h.JudgeProtection(fs, o), judgeKernel())
 		ended := relativesIn(fs).Shrink()
 		unread := slices.ContainsFunc(rs, func(r image.Refusal) bool { return r.What == eligible.Unreadable })
 		if len(rs) == 0 || try == 30 || ctx.Err() != nil || !ended && !unread && (len(rs) != 1 || rs[0].What != eligible.SharedSpace) {
@@ -332,8 +334,8 @@ func judgeKernel() image.Refusals {
 }
 
 // Members returns the facts of process pid, and of the processes that move with it. The balancer
-// moves single processes. A command moves the whole family if possible. Otherwise the process
-// leaves alone, provided that its shared memory can stay at home.
+// moves single processes. A command moves the whole family if that is possible, and needs no copy.
+// Otherwise the process leaves alone, provided that its shared memory can stay at home.
 func (h *Home) Members(pid int, o Order, target *eligible.Target) ([]eligible.Facts, error) {
 	look := eligible.Options{Thorough: true, Groups: h.Groups}
 	if o.Auto || o.Alone {
@@ -349,7 +351,8 @@ func (h *Home) Members(pid int, o Order, target *eligible.Target) ([]eligible.Fa
 	if alone := fs[0].Alone(); len(alone[0].Anchors(target)) > 0 {
 		away := h.shadows()
 		lasting := func(r image.Refusal) bool { return r.What != eligible.SharedSpace }
-		if slices.ContainsFunc(fs, func(f eligible.Facts) bool { return away[f.PID] }) || slices.ContainsFunc(eligible.JudgeFamily(fs, o.Asker, target), lasting) {
+		refusals := append(eligible.JudgeFamily(fs, o.Asker, target), h.JudgeProtection(fs, o)...)
+		if slices.ContainsFunc(fs, func(f eligible.Facts) bool { return away[f.PID] }) || slices.ContainsFunc(refusals, lasting) {
 			return alone, nil
 		}
 	}
@@ -382,7 +385,7 @@ func (h *Home) leave(ctx context.Context, rs []*record, fs []eligible.Facts, sin
 	if err != nil {
 		return ferry.Outcome{State: migrator.Stayed}, err
 	}
-	guard := h.protectionFor(rs[0].id, fs)
+	guard := h.protectionFor(rs[0].id, fs, o)
 	offer.Protected = guard.on
 	env := *h.Env
 	// Precopy would miss what the ranks of a job write into each other by process_vm_writev.

@@ -62,16 +62,18 @@ func (b *Book) ruling(p id.Process, uid uint32, w userWill, names func() command
 
 // Protect returns how the process is protected: as the administrator's rule says, or else mosixctl run
 // --protect, or else its user's rule, or else the configuration.
-func (r Ruling) Protect() config.Protect {
+func (r Ruling) Protect() config.Protect { return r.ProtectWith("") }
+
+// ProtectWith is Protect for a move with mosixctl migrate --protect. That flag comes before the one of run.
+func (r Ruling) ProtectWith(flag config.Protect) config.Protect {
 	sets := func(x rule) bool { return x.Protect != "" }
-	flag := r.book.o.Locks.Of(r.process).Protect
-	return cmp.Or(setting(r.admin, sets).Protect, flag, setting(r.user, sets).Protect, r.book.o.Config().Protect)
+	ofRun := r.book.o.Locks.Of(r.process).Protect
+	return cmp.Or(setting(r.admin, sets).Protect, flag, ofRun, setting(r.user, sets).Protect, r.book.o.Config().Protect)
 }
 
 // MayUnprotect reports whether the process is protected, and would not be under mosixctl run --protect off.
 func (r Ruling) MayUnprotect() bool {
-	sets := func(x rule) bool { return x.Protect != "" }
-	return r.Protect() != config.ProtectOff && !slices.ContainsFunc(r.admin, sets)
+	return r.Protect() != config.ProtectOff && r.ProtectWith(config.ProtectOff) == config.ProtectOff
 }
 
 // Facts returns the facts for leave.MayLeave. away lists the processes of this home that are away

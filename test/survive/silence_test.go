@@ -28,6 +28,14 @@ func startPerl(t *testing.T, s *Site, script string) (*lab.Cmd, *bufio.Reader) {
 // startAway is like startPerl for any command.
 func startAway(t *testing.T, s *Site, command string, args ...string) (*lab.Cmd, *bufio.Reader) {
 	t.Helper()
+	cmd, out := startAtHome(t, s, command, args...)
+	must(t, s.send(t.Context(), cmd.PID(), "n2"))
+	return cmd, out
+}
+
+// startAtHome starts a command on n1, and waits for its first line.
+func startAtHome(t *testing.T, s *Site, command string, args ...string) (*lab.Cmd, *bufio.Reader) {
+	t.Helper()
 	cmd := s.Command("n1", cluster.User1, command, args...)
 	pipe, err := cmd.StdoutPipe()
 	must(t, err)
@@ -35,7 +43,6 @@ func startAway(t *testing.T, s *Site, command string, args ...string) (*lab.Cmd,
 	out := bufio.NewReader(pipe)
 	_, err = out.ReadString('\n')
 	must(t, err)
-	must(t, s.send(t.Context(), cmd.PID(), "n2"))
 	return cmd, out
 }
 

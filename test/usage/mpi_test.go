@@ -1,6 +1,7 @@
 package usage
 
 import (
+	"fmt"
 	"os/exec"
 	"path/filepath"
 	"strconv"
@@ -63,8 +64,12 @@ func moveJob(t *testing.T, ring, prefix string, absent id.Node, names ...string)
 	if r, _ := c.Migrate("n1", cluster.User1, rank, "n2", "--alone"); r.Result != api.ResultRefused {
 		t.Fatalf("a rank leaves alone: %+v", r)
 	}
+	advice := fmt.Sprintf("mosixctl migrate --protect off %d n2", rank)
+	if r, _ := c.Migrate("n1", cluster.User1, rank, "n2"); r.Result != api.ResultRefused || !strings.Contains(r.Refusals.String(), advice) {
+		t.Fatalf("want a refusal that says %q: %+v", advice, r)
+	}
 	for _, to := range []string{"n2", "n3", "home", "n2"} {
-		do("mosixctl migrate %d %s", rank, to)
+		do("mosixctl migrate --protect off %d %s", rank, to)
 		if advances(); to != "home" && !all(api.ProcessAway) {
 			t.Fatalf("the job has not stayed on %s\n%s", to, c.Says(rank))
 		}
@@ -121,7 +126,7 @@ func TestMPIFiles(t *testing.T) {
 		}
 		await("rm -f go result; : >out; (" + tc.env + " mpirun --oversubscribe --mca mpi_yield_when_idle 1 -np 2 sharedfp " + tc.arg + "; echo status $?) >out 2>&1 </dev/null & echo started")
 		rank, _ := strconv.Atoi(await("sed -n 's/^ready //p' out"))
-		if r, err := c.Migrate("n1", cluster.User1, rank, "n2"); err != nil || r.Result != tc.want {
+		if r, err := c.Migrate("n1", cluster.User1, rank, "n2", "--protect=off"); err != nil || r.Result != tc.want {
 			t.Errorf("%+v: %+v, %v", tc, r, err)
 		}
 		// Each write takes its place from the shared file pointer, so none may replace another.

@@ -186,7 +186,7 @@ func TestFamilyCopies(t *testing.T) {
 	cluster.Parallel(t)
 	s := startSharer(t, byDefault)
 	s.move("home")
-	moveToN2(t, s.c, s.pid)
+	moveToN2(t, s.c, s.pid, together)
 	for _, request := range []string{"copy 1", "copy 4096", soak.Size("interrupted 6000", "interrupted 30000")} {
 		s.do(request)
 		s.is(api.ProcessAway, request)

@@ -55,7 +55,7 @@ func TestFamilyAsked(t *testing.T) {
 					}
 					for range 3 {
 						wg.Go(func() {
-							if r, err := c.Migrate("n1", cluster.User1, member, to); err == nil && r.Result == api.ResultMoved && r.From != id.Node(to) {
+							if r, err := c.Migrate("n1", cluster.User1, member, to, together); err == nil && r.Result == api.ResultMoved && r.From != id.Node(to) {
 								moved.Add(1)
 							}
 						})

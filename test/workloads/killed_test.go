@@ -81,7 +81,7 @@ func killAfterCommit(t *testing.T, c *cluster.Cluster, page *Page, target id.Nod
 	if err := c.Arm(target, point+" block"); err != nil {
 		t.Fatal(err)
 	}
-	go func() { _, _ = c.Migrate("n1", cluster.User1, page.PID(), string(target)) }() // the pages show the result
+	go func() { _, _ = c.Migrate("n1", cluster.User1, page.PID(), string(target), together) }() // the pages show the result
 	if _, ok := wait.Until(time.Minute, func() bool { return c.Hit(target, point) }); !ok {
 		t.Fatal("the family does not move")
 	}
@@ -104,7 +104,7 @@ func killAfterCommit(t *testing.T, c *cluster.Cluster, page *Page, target id.Nod
 func TestMemberKilledAsItComesHome(t *testing.T) {
 	cluster.Parallel(t)
 	c, page := startPages(t, "returns")
-	moveToN2(t, c, page.PID())
+	moveToN2(t, c, page.PID(), together)
 	killAfterCommit(t, c, page, "n1", func() error {
 		shell(t, c, fmt.Sprint("kill -KILL ", page.All[1].pid))
 		_, err := c.AgentKill("n2") // no reason for home to log an error
@@ -130,7 +130,7 @@ func TestHostDiesBeforeRelease(t *testing.T) {
 	if err := c.Arm("n2", point+" block"); err != nil {
 		t.Fatal(err)
 	}
-	go func() { _, _ = c.Migrate("n1", cluster.User1, page.PID(), "n2") }() // the pages show the result
+	go func() { _, _ = c.Migrate("n1", cluster.User1, page.PID(), "n2", together) }() // the pages show the result
 	if _, ok := wait.Until(wait.Patience, func() bool { return c.Hit("n2", point) }); !ok {
 		t.Fatal("the family does not move")
 	}

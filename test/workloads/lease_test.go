@@ -36,7 +36,7 @@ func TestFamilySharesFirstLease(t *testing.T) {
 	if err := c.Arm("n1", point+" delay 8s once"); err != nil {
 		t.Fatal(err)
 	}
-	moveToN2(t, c, page.PID())
+	moveToN2(t, c, page.PID(), together)
 	if _, ok := wait.Until(time.Minute, func() bool { return c.Hit("n1", point) }); !ok {
 		t.Fatal("home grants no long lease")
 	}
@@ -66,7 +66,7 @@ func TestFamilyEndsAsOne(t *testing.T) {
 	if err := c.Arm("n1", point+" delay 8s once"); err != nil {
 		t.Fatal(err)
 	}
-	moveToN2(t, c, page.PID())
+	moveToN2(t, c, page.PID(), together)
 	var gone, atHome int
 	await := func(limit time.Duration, done func() bool) {
 		wait.Until(limit, func() bool {

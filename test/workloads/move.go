@@ -19,6 +19,9 @@ const between = 300 * time.Millisecond
 // or another move has ended. A failure needs bad luck each time.
 const mostRefusals, mostFailures = 100, 5
 
+// together is the flag of mosixctl migrate with which a family moves as a whole.
+const together = "--protect=off"
+
 // Mover moves processes of one home, as their ordinary user, and counts the results.
 type Mover struct {
 	Cluster *cluster.Cluster
@@ -50,8 +53,12 @@ func (m *Mover) move(w Workload, pid int, to id.Node) (bool, error) {
 	if to == m.Home {
 		target = api.ToHome
 	}
+	var flags []string
+	if w.Name == "family" {
+		flags = append(flags, together)
+	}
 	for refusals, failures := 0, 0; ; {
-		r, err := m.Cluster.Migrate(m.Home, cluster.User1, pid, target)
+		r, err := m.Cluster.Migrate(m.Home, cluster.User1, pid, target, flags...)
 		if err != nil {
 			return false, err
 		}

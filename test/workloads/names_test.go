@@ -143,9 +143,9 @@ func startFour(t *testing.T, c *cluster.Cluster, program string) (ns []*namer) {
 	return ns
 }
 
-func moveToN2(t *testing.T, c *cluster.Cluster, pid int) {
+func moveToN2(t *testing.T, c *cluster.Cluster, pid int, flags ...string) {
 	t.Helper()
-	if r, err := c.Migrate("n1", cluster.User1, pid, "n2"); err != nil || r.Result != api.ResultMoved {
+	if r, err := c.Migrate("n1", cluster.User1, pid, "n2", flags...); err != nil || r.Result != api.ResultMoved {
 		t.Fatalf("%v: %s %v %s", err, r.Result, r.Refusals, r.Error)
 	}
 }

@@ -13,7 +13,7 @@ func TestLeavesRefusedRelative(t *testing.T) {
 	c := labWith(t, "sibling", "on")
 	for _, child := range []string{"no-acct", "no-futex", "no-rdtsc"} {
 		s := startAfter(t, c, "sibling", child)
-		if r, err := c.Migrate("n1", cluster.User1, s.pid, "n2"); err != nil || r.Result != api.ResultMoved {
+		if r, err := c.Migrate("n1", cluster.User1, s.pid, "n2", together); err != nil || r.Result != api.ResultMoved {
 			t.Errorf("%s: %+v, %v\n%s", child, r, err, c.Says(s.pid))
 		}
 		s.do("stripe")

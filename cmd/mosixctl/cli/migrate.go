@@ -9,6 +9,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"mosix/cmd/mosixctl/cli/console"
+	"mosix/internal/config"
 	"mosix/internal/id"
 	"mosix/internal/image"
 	"mosix/node/api"
@@ -17,6 +18,7 @@ import (
 
 func (a *app) migrateCommand() *cobra.Command {
 	var allowPrivileged, alone bool
+	var protect string
 	strategy := api.Precopy
 	c := a.JSONFlag(&cobra.Command{
 		Use:        "migrate PROCESS... NODE|home|best",
@@ -28,7 +30,10 @@ may not move is not touched. On a terminal, a long move shows its progress. A pr
 memory faster than the link carries it is slowed down until the move ends. Ctrl-C cancels the move
 if that is still possible, and prints where the process is.
 
-A process that cannot be protected by a copy at home moves too, with a warning on standard error.
+Home keeps a copy of the process, and the memory that it shares with others stays at home. With
+--protect off, all processes that share that memory move together, such as the ranks of an MPI job.
+They have no copy, and are lost with their host. The flag holds for this move. It replaces the key
+protect and your own rules, but not a rule of the administrator.
 
 ` + processHelp + `
 
@@ -40,17 +45,22 @@ continues where it was. Of several processes, the first one that has not moved d
 			if strategy != api.Precopy && strategy != api.StopAndCopy {
 				return console.Usagef("--strategy %s: want %s or %s", strategy, api.Precopy, api.StopAndCopy)
 			}
+			if c.Flags().Changed("protect") && !config.Protect(protect).Valid() {
+				return console.Usagef("--protect %q: want on, strict or off", protect)
+			}
 			ctx, stop := console.Interruptible(c.Context())
 			defer stop()
 			last := len(args) - 1
 			return a.eachProcess(ctx, args[:last], func(p id.Process) error {
-				return a.migrateOne(ctx, api.MigrateRequest{PID: p.PID, Home: p.Home, To: args[last], Alone: alone, AllowPrivileged: allowPrivileged, Strategy: strategy})
+				return a.migrateOne(ctx, api.MigrateRequest{PID: p.PID, Home: p.Home, To: args[last], Alone: alone, AllowPrivileged: allowPrivileged, Strategy: strategy, Protect: protect})
 			})
 		},
 	})
 	c.Flags().BoolVar(&allowPrivileged, "allow-privileged", false, "also move a process of root or with capabilities (root only); the other node can then act here with its rights")
 	c.Flags().BoolVar(&alone, "alone", false, "leave the processes with which it shares memory at home, and that memory too")
 	c.Flags().StringVar(&strategy, "strategy", strategy, api.Precopy+" copies memory while the process runs; "+api.StopAndCopy+" while it is stopped")
+	c.Flags().StringVar(&protect, "protect", "", "whether the process survives the loss of that node: on, strict or off")
+	_ = c.RegisterFlagCompletionFunc("protect", completeProtect) // fails only if the flag does not exist
 	c.ValidArgsFunction = a.completeMigrate
 	return a.nodeFlag(c)
 }
@@ -122,7 +132,6 @@ func (a *app) printMigrate(res api.MigrateResult) error {
 	}
 	switch res.Result {
 	case api.ResultMoved:
-		defer a.warnUnprotected(process, res)
 		if a.JSON {
 			return nil
 		}

@@ -109,7 +109,6 @@ func (a *app) move(ctx context.Context, j journey, gate io.Reader, patience time
 		}
 		res, err := console.MigrateResult(a.Client().Migrate(ctx, api.MigrateRequest{PID: j.pid, To: j.to, AllowPrivileged: j.allowPrivileged, Strategy: api.Precopy, Placed: !j.asked}))
 		if err == nil && (res.Result == api.ResultMoved || string(res.From) == j.to) { // the balancer may have moved the process there first
-			a.warnUnprotected(fmt.Sprintf("%s (%d)", j.name, j.pid), res)
 			return nil
 		}
 		if slices.ContainsFunc(res.Refusals, func(r image.Refusal) bool { return r.What == api.RefusalKept }) {

@@ -45,14 +45,3 @@ func TestProtectionIsShown(t *testing.T) {
 		}
 	}
 }
-
-func TestMigrateWarnsAndSucceeds(t *testing.T) {
-	for _, asJSON := range []bool{false, true} {
-		var out, complaints strings.Builder
-		a := &app{&console.App{Out: &out, Err: &complaints, JSON: asJSON}}
-		err := a.printMigrate(api.MigrateResult{PID: 7, Home: "n1", To: "n2", Result: api.ResultMoved, Unprotected: "The host is too old."})
-		if err != nil || !strings.Contains(complaints.String(), "7@n1 has no copy at home, and is lost if n2 fails. The host is too old.") || strings.Contains(out.String(), "too old") != asJSON {
-			t.Errorf("JSON %t: %v\nstdout: %s\nstderr: %s", asJSON, err, &out, &complaints)
-		}
-	}
-}

@@ -19,12 +19,13 @@ continue from a copy at home; strict also repeats no line on a terminal. off sav
 can fill home's link, but a process is then lost with its host. A queue runs such a job again. The
 flag replaces the key protect and your own rules, but not a rule of the administrator.`
 
+var completeProtect = cobra.FixedCompletions([]string{"on", "strict", "off"}, cobra.ShellCompDirectiveNoFileComp)
+
 // addProtect adds the flag --protect to mosixctl run. It sets the protection of mosixctl's own process, which
 // then becomes the command, or starts the jobs.
 func (a *app) addProtect(c *cobra.Command, q *queueOptions) {
 	mode := c.Flags().String("protect", "", "whether the command and all that it starts survive their host: on, strict or off")
-	modes := cobra.FixedCompletions([]string{"on", "strict", "off"}, cobra.ShellCompDirectiveNoFileComp)
-	_ = c.RegisterFlagCompletionFunc("protect", modes) // fails only if the flag does not exist
+	_ = c.RegisterFlagCompletionFunc("protect", completeProtect) // fails only if the flag does not exist
 	run := c.RunE
 	c.RunE = func(c *cobra.Command, args []string) error {
 		if c.Flags().Changed("protect") && !config.Protect(*mode).Valid() {
