@@ -33,7 +33,7 @@ func TestUnequalCores(t *testing.T) {
 		{"to a kernel before 6.7", smt(4, 1), old, 8, 0, true},
 	} {
 		a, b := c.home, c.host
-		a.Name, b.Name, b.Protects, b.Link = "a", "b", true, Link{RoundTrip: 300 * time.Microsecond, Bandwidth: 117e6}
+		a.Name, b.Name, b.Link = "a", "b", Link{RoundTrip: 300 * time.Microsecond, Bandwidth: 117e6}
 		a.Mean, b.True = a.Capacity().Of(c.threads), b.Capacity().Of(c.busy)
 		b.Load = b.True
 		job := Candidate{Process: id.Process{Home: "a", PID: 9}, CPU: 10 * time.Minute, Ready: time.Hour, Residency: time.Hour, ReadyLast: c.threads,

@@ -26,7 +26,6 @@ func TestSpeedupUnprotected(t *testing.T) {
 		"it is not protected": {balancer.Protection{}, budget.Cost{CPU: 2, Copies: 1.9}, 0, false},
 	} {
 		host := behind(gige, "n2", x.hostLoad)
-		host.Protects = true
 		c := old(101, time.Minute)
 		c.Protection, c.Charged = x.protection, x.charged
 		v := balancer.View{Self: one("n1", 4, 0), Nodes: []balancer.Node{host}}

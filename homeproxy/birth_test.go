@@ -40,7 +40,7 @@ func TestServedBirths(t *testing.T) {
 			continue
 		}
 		b, ok := ParseBirth(w.Request(77))
-		if !ok || b.Mask != 77 || !b.Thread() {
+		if !ok || b.Mask != 77 || b.Flags&cloneThread == 0 {
 			t.Errorf("%s: home reads %+v, %t", c.what, b, ok)
 		}
 		if b.Flags&(cloneSetTLS|cloneParentSetTID|cloneChildClrTID|cloneChildSetTID) != 0 {
@@ -49,18 +49,18 @@ func TestServedBirths(t *testing.T) {
 	}
 }
 
-// What home is asked for comes from a host that may lie: nothing but a plain thread or process is made.
+// What home is asked for comes from a host that may lie: nothing but a plain thread is made.
 func TestBirthsThatNoHostAsksFor(t *testing.T) {
-	for _, flags := range []uint64{cloneVM | sigchld, cloneVfork | sigchld, cloneThread, cloneThread | cloneVM | cloneSighand, pthread,
+	for _, flags := range []uint64{sigchld, cloneVM | sigchld, cloneVfork | sigchld, cloneThread, cloneThread | cloneVM | cloneSighand, pthread,
 		0x10000000, 0x00020000 | sigchld, cloneThread | threadFlags | 0x2000, 1 << 32} {
 		if b, ok := ParseBirth(Request{Nr: nrClone, Args: [6]uint64{flags}}); ok {
 			t.Errorf("flags %#x are taken as %+v", flags, b)
 		}
 	}
-	if _, ok := ParseBirth(Request{Nr: nrClone, Args: [6]uint64{sigchld}, In: []Blob{{}}}); ok {
+	if _, ok := ParseBirth(Request{Nr: nrClone, Args: [6]uint64{threadFlags}, In: []Blob{{}}}); ok {
 		t.Error("a birth with memory is taken")
 	}
-	if _, ok := ParseBirth(Request{Nr: 57, Args: [6]uint64{sigchld}}); ok {
+	if _, ok := ParseBirth(Request{Nr: 57, Args: [6]uint64{threadFlags}}); ok {
 		t.Error("another call is taken for clone")
 	}
 }

@@ -76,8 +76,6 @@ func TestHomeRefusesToPassOn(t *testing.T) {
 		{left, Pass{To: "new", EndsSoon: "soon"}, "nearly-done"},
 		{left, Pass{To: "last", EndsSoon: "soon", Relief: true}, ""},
 		{left, Pass{To: "new", Barred: "rule", Relief: true}, "not-for-it"},
-		{left, Pass{To: "new", Unprotected: true}, "cannot-protect"},
-		{left, Pass{To: "new", Unprotected: true, Relief: true}, ""},
 		{Standing{Locked: true}, Pass{To: "new", Relief: true}, "locked"},
 	} {
 		if what, why := tc.s.Refuses(tc.p); what != tc.want || (why == "") != (what == "") {

@@ -194,7 +194,7 @@ func TestAttachRefuses(t *testing.T) {
 		"a slot and a byte":          memfd(t, size+1, sealSeal|sealShrink|sealGrow),
 		"nothing in it":              sealed(),
 		"another magic":              with(sealed(), func(h *stub.Header) { h.Magic++ }),
-		"an older layout":            with(sealed(), func(h *stub.Header) { h.Version = stub.OldestVersion - 1 }),
+		"an older layout":            with(sealed(), func(h *stub.Header) { h.Version = stub.Version - 1 }),
 		"a newer layout":             with(sealed(), func(h *stub.Header) { h.Version = stub.Version + 1 }),
 		"more slots than it holds":   with(sealed(), func(h *stub.Header) { h.Slots = 2 }),
 		"fewer":                      with(sealed(), func(h *stub.Header) { h.Slots = 0 }),

@@ -3,7 +3,6 @@ package samefile
 import (
 	"bytes"
 	"errors"
-	"fmt"
 	"math/rand/v2"
 	"os"
 	"path/filepath"
@@ -50,12 +49,12 @@ func TestTwin(t *testing.T) {
 	const off, size = 4096, 2*Piece + 5000
 	path, data := file(t, programs(t), "lib.so", 1, size)
 	data[off+Piece] ^= 1 // the other node's file
-	sums, err := BLAKE3.SumsAt(bytes.NewReader(data), off, size-off)
+	sums, err := SumsAt(bytes.NewReader(data), off, size-off)
 	if err != nil || len(sums) != 3 {
 		t.Fatalf("%d checksums, %v", len(sums), err)
 	}
 	equal := func(path string, size uint64) (all []int) {
-		twin := OpenTwin(BLAKE3, path, size)
+		twin := OpenTwin(path, size)
 		defer twin.Close()
 		for i, sum := range sums {
 			want := data[off+i*Piece : min(off+(i+1)*Piece, len(data))]
@@ -102,7 +101,7 @@ func sumsOf(t *testing.T, path string) (pieces []uint64, sums []Sum, size uint64
 	}
 	wait.For(t, "the file settles", func() bool {
 		var ok bool
-		sums, _, ok = new(Book).Sums(BLAKE3, f, pieces)
+		sums, _, ok = new(Book).Sums(f, pieces)
 		return ok
 	})
 	return pieces, sums, uint64(fi.Size())
@@ -122,7 +121,7 @@ func TestCopy(t *testing.T) {
 	var book Book
 	for range 2 { // the second time from memory
 		got := make([]byte, size)
-		common, err := book.Copy(BLAKE3, mine, size, pieces, sums, func(off uint64, data []byte) error {
+		common, err := book.Copy(mine, size, pieces, sums, func(off uint64, data []byte) error {
 			copy(got[off:], data)
 			return nil
 		})
@@ -133,10 +132,10 @@ func TestCopy(t *testing.T) {
 			t.Error("a common piece has other bytes")
 		}
 	}
-	if _, err := book.Copy(BLAKE3, mine, size, []uint64{0, 0}, sums[:2], nil); err == nil {
+	if _, err := book.Copy(mine, size, []uint64{0, 0}, sums[:2], nil); err == nil {
 		t.Error("a piece can be asked for twice")
 	}
-	if common, _ := book.Copy(BLAKE3, mine, size+1, pieces, sums, nil); common != nil {
+	if common, _ := book.Copy(mine, size+1, pieces, sums, nil); common != nil {
 		t.Errorf("a file of another size has the pieces %v in common", common)
 	}
 	// Written again, at the same size: what the book remembers is void.
@@ -144,7 +143,7 @@ func TestCopy(t *testing.T) {
 		t.Fatal(err)
 	}
 	sumsOf(t, mine)
-	if common, _ := book.Copy(BLAKE3, mine, size, pieces, sums, nil); common != nil {
+	if common, _ := book.Copy(mine, size, pieces, sums, nil); common != nil {
 		t.Errorf("a file of zeros has the pieces %v in common", common)
 	}
 }
@@ -171,7 +170,7 @@ func TestPrivateFiles(t *testing.T) {
 	}
 	sumsOf(t, secret)
 	none := func(uint64, []byte) error { return nil }
-	if common, err := new(Book).Copy(BLAKE3, open, size, pieces, sums, none); len(common) != 1 || err != nil {
+	if common, err := new(Book).Copy(open, size, pieces, sums, none); len(common) != 1 || err != nil {
 		t.Fatalf("an equal file that all can read has the pieces %v in common, %v", common, err)
 	}
 	inner, way := filepath.Join(shut, "inner"), filepath.Join(dir, "way")
@@ -181,7 +180,7 @@ func TestPrivateFiles(t *testing.T) {
 	behind, _ := file(t, inner, "behind", 2, 1000)
 	sumsOf(t, behind)
 	for _, path := range []string{secret, hidden, behind, way + "/behind", outside, link, dir, shut + "/../open", "open", "", dir + "/none"} {
-		if common, err := new(Book).Copy(BLAKE3, path, size, pieces, sums, none); len(common) > 0 || err != nil {
+		if common, err := new(Book).Copy(path, size, pieces, sums, none); len(common) > 0 || err != nil {
 			t.Errorf("%q has the pieces %v in common, %v", path, common, err)
 		}
 	}
@@ -196,12 +195,12 @@ func TestFreshFile(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer f.Close()
-	if _, _, ok := new(Book).Sums(BLAKE3, f, []uint64{0}); ok {
+	if _, _, ok := new(Book).Sums(f, []uint64{0}); ok {
 		t.Error("a file that was written just now has sums")
 	}
 	hurry(t)
 	sumsOf(t, path)
-	if _, _, ok := new(Book).Sums(BLAKE3, f, []uint64{1}); ok {
+	if _, _, ok := new(Book).Sums(f, []uint64{1}); ok {
 		t.Error("a piece behind the end of the file has a sum")
 	}
 }
@@ -217,10 +216,10 @@ func TestBookIsBounded(t *testing.T) {
 	}
 	defer f.Close()
 	b := &Book{files: map[key]*known{{ino: 1}: {}}, count: mostSums - 5}
-	if _, _, ok := b.Sums(BLAKE3, f, pieces); !ok || b.count != 10 || len(b.files) != 1 {
+	if _, _, ok := b.Sums(f, pieces); !ok || b.count != 10 || len(b.files) != 1 {
 		t.Errorf("%v, the book has %d sums of %d files; want 10 of one", ok, b.count, len(b.files))
 	}
-	if _, _, ok := b.Sums(BLAKE3, f, pieces[:4]); !ok || b.count != 10 {
+	if _, _, ok := b.Sums(f, pieces[:4]); !ok || b.count != 10 {
 		t.Errorf("%v, asking again leaves %d sums; want 10", ok, b.count)
 	}
 }
@@ -249,33 +248,16 @@ func TestWhole(t *testing.T) {
 	var b Book
 	f := open(path)
 	defer f.Close()
-	sums, _, _ := b.Sums(BLAKE3, f, []uint64{0, 1, 2})
-	if b.Whole(BLAKE3, "x", path, size, sums[:2]) != nil || b.Whole(BLAKE3, "x", path, size, []Sum{sums[0], sums[0], sums[2]}) != nil {
+	sums, _, _ := b.Sums(f, []uint64{0, 1, 2})
+	if b.Whole("x", path, size, sums[:2]) != nil || b.Whole("x", path, size, []Sum{sums[0], sums[0], sums[2]}) != nil {
 		t.Error("a copy although a sum is missing or wrong")
 	}
 	for range 2 {
-		whole, got := b.Whole(BLAKE3, "x", path, size, sums), make([]byte, size)
+		whole, got := b.Whole("x", path, size, sums), make([]byte, size)
 		if _, err := whole.ReadAt(got, 0); err != nil || !bytes.Equal(got, want) || whole.Truncate(0) == nil {
 			t.Errorf("the copy differs, or can be changed: %v", err)
 		}
 		whole.Close()
 		file(t, filepath.Dir(path), "cc1", 2, size)
-	}
-}
-
-// TestHashOfEachVersion: one book serves peers of earlier releases and of this one.
-func TestHashOfEachVersion(t *testing.T) {
-	path := filepath.Join(programs(t), "abc")
-	if err := os.WriteFile(path, []byte("abc"), 0o644); err != nil {
-		t.Fatal(err)
-	}
-	pieces, _, _ := sumsOf(t, path)
-	f := open(path)
-	defer f.Close()
-	var b Book
-	for version, want := range map[uint32]string{21: "[ba7816bf8f01cfea414140de5dae2223]", 22: "[6437b3ac38465133ffb63b75273a8db5]"} {
-		if sums, _, _ := b.Sums(HashFor(version), f, pieces); fmt.Sprintf("%x", sums) != want {
-			t.Errorf("version %d has the sums %x, want %s", version, sums, want)
-		}
 	}
 }

@@ -3,18 +3,12 @@ package wire
 import (
 	"bytes"
 	"errors"
-	"flag"
 	"fmt"
 	"go/ast"
 	"go/parser"
 	"go/token"
 	"io"
-	"os"
-	"path/filepath"
-	"regexp"
-	"slices"
 	"strconv"
-	"strings"
 	"testing"
 	"testing/iotest"
 
@@ -24,9 +18,6 @@ import (
 	"mosix/internal/image"
 	"mosix/internal/pack"
 )
-
-// add writes decoded.txt where it is missing.
-var add = flag.Bool("add", false, "write the decoded form of recorded frames that have none")
 
 // typesByName reads the types of frames out of the source, where the numbers stand.
 func typesByName(t *testing.T) map[string]Type {
@@ -63,61 +54,16 @@ func typesByName(t *testing.T) map[string]Type {
 	return out
 }
 
-// TestOldFrames reads recorded frames of every type and released version. It compares the bodies
-// with decoded.txt, and encodes them again. A recorded file never changes.
-func TestOldFrames(t *testing.T) {
-	types := typesByName(t)
+// TestEachTypeHasItsOwnNumber also makes sure that FuzzBodies knows each type.
+func TestEachTypeHasItsOwnNumber(t *testing.T) {
 	seen := map[Type]string{}
-	for name, typ := range types {
+	for name, typ := range typesByName(t) {
 		if other, ok := seen[typ]; ok {
 			t.Errorf("%s and %s have the same number %d", name, other, typ)
 		}
-		seen[typ] = strings.ToLower(name)
+		seen[typ] = name
 		if _, ok := bodies[typ]; !ok {
 			t.Errorf("the frame %s is not in bodies", name)
-		}
-	}
-	releases, err := filepath.Glob("testdata/*")
-	if err != nil || len(releases) == 0 {
-		t.Fatalf("no recorded frames: %v", err)
-	}
-	recorded := map[Type]bool{}
-	for _, dir := range releases {
-		files, err := filepath.Glob(filepath.Join(dir, "*.bin"))
-		if err != nil {
-			t.Fatal(err)
-		}
-		var got strings.Builder
-		for _, path := range files {
-			b, err := os.ReadFile(path)
-			if err != nil {
-				t.Fatal(err)
-			}
-			f, err := read(bytes.NewReader(b))
-			if err != nil || seen[f.Type]+".bin" != filepath.Base(path) || !bytes.Equal(f.Append(nil), b) {
-				t.Errorf("%s reads as type %d, %v", path, f.Type, err)
-				continue
-			}
-			recorded[f.Type] = true
-			body, again, err := bodies[f.Type](f.Payload)
-			if err != nil || !bytes.HasPrefix(again, f.Payload) { // later versions add fields
-				t.Errorf("%s: %v; encoded again it is %x, was %x", path, err, again, f.Payload)
-			}
-			fmt.Fprintf(&got, "%s %+v\n", seen[f.Type], body)
-		}
-		golden := filepath.Join(dir, "decoded.txt")
-		want, err := os.ReadFile(golden)
-		if errors.Is(err, os.ErrNotExist) && *add {
-			want = []byte(got.String())
-			err = os.WriteFile(golden, want, 0o644)
-		}
-		if err != nil || got.String() != string(want) {
-			t.Errorf("the frames in %s are, %v\n%swant\n%s", dir, err, got.String(), want)
-		}
-	}
-	for typ, name := range seen {
-		if !recorded[typ] {
-			t.Errorf("testdata has no frame %s", name)
 		}
 	}
 }
@@ -125,7 +71,7 @@ func TestOldFrames(t *testing.T) {
 // bodies decodes the payload of each type of frame, and encodes it again.
 var bodies = map[Type]func([]byte) (body any, again []byte, err error){
 	Hello: text, Abort: text, // Agree and AbortError read them
-	Accept: none, Ping: none, RoundEnd: none, RoundAck: none, Ready: none, Running: none, Beat: as[BeatBody], Resume: as[ResumeBody], Recall: as[RecallBody], Held: none, Kill: none, Pends: none, Free: none,
+	Accept: none, Ping: none, RoundEnd: none, RoundAck: none, Ready: none, Running: none, Beat: as[BeatBody], Resume: as[ResumeBody], Recall: as[RecallBody], Held: none, Kill: none, Pends: none,
 	Copy: none, Cut: as[CutBody], Copied: as[CopiedBody], WantCopy: none, Unprotect: none, AskTurn: none, Turn: none, AskLasts: as[LastsBody], Lasts: as[LastsBody],
 	Pages: func(b []byte) (any, []byte, error) { return len(b), b, nil }, // package pages reads them
 	Patch: as[PatchBody], AskDrop: none, MayDrop: none, Delivered: as[DeliveredBody],
@@ -165,38 +111,26 @@ func none(b []byte) (any, []byte, error) {
 	return "", nil, nil
 }
 
-// TestEnds: older agents send fewer fields, and later ones more. A payload that ends in the middle
-// of a field is an error.
-func TestEnds(t *testing.T) {
+func TestShortPayloadIsAnError(t *testing.T) {
 	whole := UsageBody{CPU: 1, Heard: 2, Traffic: TrafficBody{Calls: 3, Price: 4, Resident: 5}}
 	b := Encode(whole)
-	noTraffic, noMemory := whole, whole
-	noTraffic.Traffic, noMemory.Traffic.Resident = TrafficBody{}, 0
-	for n, want := range map[int]*UsageBody{len(b): &whole, len(b) - 8: &whole, len(b) - 16: &noMemory, len(b) - 56: &noTraffic, len(b) - 1: nil, len(b) - 9: nil, len(b) - 49: nil, 0: nil} {
-		var got UsageBody
-		if err := Decode(b[:n], &got); (err == nil) != (want != nil) || want != nil && got != *want {
-			t.Errorf("%d of %d bytes: %+v, %v", n, len(b), got, err)
+	var got UsageBody
+	for n := range len(b) {
+		if err := Decode(b[:n], &got); err == nil {
+			t.Errorf("%d of %d bytes are read as %+v", n, len(b), got)
 		}
 	}
-	var got UsageBody
-	if err := Decode(append(b, "of a later version"...), &got); err != nil || got != whole {
-		t.Errorf("with more fields: %+v, %v", got, err)
+	if err := Decode(b, &got); err != nil || got != whole {
+		t.Errorf("all bytes are read as %+v, %v", got, err)
 	}
 }
 
 // FuzzBodies: whatever a payload contains, it is decoded without a panic and without more memory
 // than it needs, and a decoded body stays the same when it is encoded and decoded again.
 func FuzzBodies(f *testing.F) {
-	files, err := filepath.Glob("testdata/*/*.bin")
-	if err != nil {
-		f.Fatal(err)
-	}
-	for _, p := range files {
-		b, err := os.ReadFile(p)
-		if err != nil {
-			f.Fatal(err)
-		}
-		f.Add(b[4], b[headBytes:])
+	for typ := range bodies {
+		f.Add(uint8(typ), make([]byte, 256))
+		f.Add(uint8(typ), bytes.Repeat([]byte{1, 0, 0, 0}, 64))
 	}
 	f.Fuzz(func(t *testing.T, typ uint8, payload []byte) {
 		decode := bodies[Type(typ)]
@@ -211,18 +145,6 @@ func FuzzBodies(f *testing.F) {
 			t.Errorf("type %d: %x becomes %x, then %x, %v", typ, payload, again, third, err)
 		}
 	})
-}
-
-// TestHistory: a change of the range of versions is written down.
-func TestHistory(t *testing.T) {
-	b, err := os.ReadFile("wire.go")
-	if err != nil {
-		t.Fatal(err)
-	}
-	lines := regexp.MustCompile(`(?m)^//\t(\d+)  \d{4}-\d{2}  \S`).FindAllStringSubmatch(string(b), -1)
-	if len(lines) == 0 || lines[len(lines)-1][1] != fmt.Sprint(MaxVersion) || MinVersion > MaxVersion {
-		t.Errorf("the history %q does not end with version %d", lines, MaxVersion)
-	}
 }
 
 func TestFramesComeThrough(t *testing.T) {
@@ -287,48 +209,24 @@ func hello(lo, hi uint32) []byte {
 }
 
 func TestAgree(t *testing.T) {
-	for _, c := range []struct {
-		hello []byte
-		want  uint32 // 0: no agreement
-	}{
-		{HelloPayload(), MaxVersion},
-		{hello(1, MinVersion), MinVersion},
-		{hello(1, MaxVersion+9), MaxVersion},
-		{hello(MaxVersion, MaxVersion+1), MaxVersion},
-		{append(hello(1, MinVersion), "bytes of a later release"...), MinVersion},
-		{hello(MaxVersion+1, MaxVersion+2), 0},
-		{hello(0, MinVersion-1), 0},
-		{hello(MaxVersion, MinVersion-1), 0},
-		{hello(MaxVersion+1, MaxVersion), 0},
-	} {
-		v, err := Agree(c.hello)
-		if c.want != 0 && (err != nil || v != c.want) {
-			t.Errorf("%x: %d, %v, want %d", c.hello, v, err, c.want)
-		}
-		if c.want == 0 && !errors.Is(err, ErrVersion) {
-			t.Errorf("%x: %d, %v, want %v", c.hello, v, err, ErrVersion)
+	if err := Agree(HelloPayload()); err != nil {
+		t.Error(err)
+	}
+	for _, other := range [][]byte{hello(6, 23), hello(Version+1, Version+1), hello(1, Version), hello(Version, Version+1)} {
+		if err := Agree(other); !errors.Is(err, ErrVersion) {
+			t.Errorf("%x: %v, want %v", other, err, ErrVersion)
 		}
 	}
-	for n := range 8 {
-		if v, err := Agree(HelloPayload()[:n]); !errors.Is(err, pack.ErrShort) {
-			t.Errorf("the first %d bytes of a greeting: %d, %v", n, v, err)
+	for n := range len(HelloPayload()) {
+		if Agree(HelloPayload()[:n]) == nil {
+			t.Errorf("the first %d bytes of a greeting are taken for all of it", n)
 		}
 	}
 }
 
 // FuzzRead: whatever comes, Read returns a frame that is the input's beginning, or an error.
 func FuzzRead(f *testing.F) {
-	files, err := filepath.Glob("testdata/*/*.bin")
-	if err != nil {
-		f.Fatal(err)
-	}
-	for _, p := range files {
-		b, err := os.ReadFile(p)
-		if err != nil {
-			f.Fatal(err)
-		}
-		f.Add(b)
-	}
+	f.Add(Frame{Type: Hello, Payload: HelloPayload()}.Append(nil))
 	f.Add([]byte{})
 	f.Add([]byte{0, 0, 0x80, 0, 10, 0, 0, 0, 0, 0, 0, 0, 0})
 	f.Add([]byte{1, 0, 0x80, 0, 10, 0, 0, 0, 0, 0, 0, 0, 0})
@@ -343,23 +241,15 @@ func FuzzRead(f *testing.F) {
 	})
 }
 
-// FuzzAgree: a version that two agents agree on is one that both speak.
+// FuzzAgree: an agent agrees only with its own greeting.
 func FuzzAgree(f *testing.F) {
 	f.Add(HelloPayload())
 	f.Add(hello(0, 1<<32-1))
-	f.Add(hello(2, 1))
 	f.Add([]byte{1, 2, 3})
 	f.Fuzz(func(t *testing.T, b []byte) {
-		v, err := Agree(b)
-		if err != nil {
-			return
+		if err := Agree(b); (err == nil) != bytes.HasPrefix(b, HelloPayload()) {
+			t.Errorf("%x: %v", b, err)
 		}
-		r := pack.NewReader(b)
-		lo, hi := r.U32(), r.U32()
-		if !slices.Contains([]bool{v < lo, v > hi, v < MinVersion, v > MaxVersion}, true) {
-			return
-		}
-		t.Errorf("here %d to %d, there %d to %d: agreed on %d", MinVersion, MaxVersion, lo, hi, v)
 	})
 }
 

@@ -48,7 +48,7 @@ func (d desk) sendsTo(host desk) bool {
 		plan.Search = size * time.Second / hashRate
 	}
 	from := balancer.Node{Name: "home", CPUs: 8, Load: 2, Mean: 2, True: 2, Now: 2}
-	to := balancer.Node{Name: "host", CPUs: 8, Link: gige, Protects: true, WholeCopies: !host.has(feature.PagemapScan)}
+	to := balancer.Node{Name: "host", CPUs: 8, Link: gige, WholeCopies: !host.has(feature.PagemapScan)}
 	v := balancer.View{Self: from, Nodes: []balancer.Node{to}, Costs: balancer.DefaultCosts(), MaxFreeze: freeze}
 	for pid := range id.HomePID(jobs) {
 		v.Processes = append(v.Processes, balancer.Candidate{Process: id.Process{Home: from.Name, PID: 100 + pid}, CPU: 10 * time.Minute,

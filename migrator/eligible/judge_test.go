@@ -225,7 +225,7 @@ func TestJudge(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			f := recorded(t, 4711, false)
-			target := &Target{Name: "n2", CPU: LocalCPU(), VDSOBuildID: f.VDSOBuildID, PIDMax: 32768, Contains: true, LimitsCPU: true}
+			target := &Target{Name: "n2", CPU: LocalCPU(), VDSOBuildID: f.VDSOBuildID, PIDMax: 32768, LimitsCPU: true}
 			c.change(&f)
 			wantWords(t, Judge(f, OwnerOf(f), target), c.want...)
 		})

@@ -278,8 +278,8 @@ func TestReservations(t *testing.T) {
 func TestCopyOutlastsHomecoming(t *testing.T) {
 	s := atHome(t)
 	s.settle(protected, a)
-	s.on(a, offer(3), GiveUpCopy{"No room."})
-	s.saw("")
+	s.on(a, offer(3), GiveUpCopy{"No room."}, MayDrop{1})
+	s.saw("SendAskDrop")
 	s.on(a, HomecomingFailed{3, errLink}, offer(4))
 	s.got(4, ErrCopy)
 	s.on(a, CopyDropped{}, ShadowIdle{}, FreeingFailed{})
@@ -378,13 +378,13 @@ func TestCopyOutlastsAnEviction(t *testing.T) {
 	eviction.ForOwner = true
 	eviction.Need = Need{Bytes: 100 * mib}
 	s.on(a, eviction, GiveUpCopy{"Memory is short."}, WantTakeover{"it was killed"})
-	s.saw("Disconnect TakeOver")
+	s.saw("SendAskDrop Disconnect TakeOver")
 }
 
 func TestWantedTakeoverWithoutCopy(t *testing.T) {
 	s := atHome(t)
 	s.settle(bare, a)
-	s.on(a, WantTakeover{"its host is too old"}, offer(3))
+	s.on(a, WantTakeover{"it was killed"}, offer(3))
 	s.got(3, nil)
 }
 
@@ -392,11 +392,11 @@ func TestWantedTakeoverWithoutCopy(t *testing.T) {
 func TestConsentEndsWithAnAttach(t *testing.T) {
 	s := atHome(t)
 	s.settle(protected, a)
-	s.on(a, attachOn(3), Connect{Conn: 3, CanConsent: true}, GiveUpCopy{"No room."})
+	s.on(a, attachOn(3), Connect{Conn: 3}, GiveUpCopy{"No room."})
 	s.saw("Disconnect Serve SendAskDrop")
 	s.on(a, attachOn(4), MayDrop{3})
 	s.saw("SendAskDrop")
-	s.on(a, Connect{Conn: 4, CanConsent: true})
+	s.on(a, Connect{Conn: 4})
 	s.saw("Disconnect Serve SendAskDrop")
 	s.on(a, MayDrop{4})
 	s.saw("DropCopy")

@@ -73,7 +73,7 @@ func sleeper(t *testing.T, h *Home) (id.Process, *exec.Cmd) {
 	return p, c
 }
 
-// TestEndOfConnection: a connection ends with its guest, after Kill. Home does not let an older host reuse it.
+// TestEndOfConnection: a connection ends with its guest, after Kill.
 func TestEndOfConnection(t *testing.T) {
 	h := testHome()
 	here, host := connected(t)
@@ -81,11 +81,11 @@ func TestEndOfConnection(t *testing.T) {
 	s := ferry.NewStream(host)
 	defer s.Close()
 	p, c := sleeper(t, h)
-	if err := errors.Join(s.Hello(), s.Send(wire.Attach, 3, wire.Encode(wire.AttachBody{PID: p.PID, Start: p.Start, Again: true}))); err != nil {
+	if err := errors.Join(s.Hello(), s.Send(wire.Attach, 3, wire.Encode(wire.AttachBody{PID: p.PID, Start: p.Start}))); err != nil {
 		t.Fatal(err)
 	}
 	var b wire.AttachedBody
-	if f, err := s.Expect(wire.Attached, 10*time.Second); err != nil || wire.Decode(f.Payload, &b) != nil || b.Again {
+	if f, err := s.Expect(wire.Attached, 10*time.Second); err != nil || wire.Decode(f.Payload, &b) != nil {
 		t.Fatalf("%+v, %v", b, err)
 	}
 	if err := errors.Join(s.Send(wire.Lease, 3, wire.Encode(wire.LeaseBody{})), c.Process.Kill()); err != nil {

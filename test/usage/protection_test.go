@@ -4,35 +4,10 @@ import (
 	"fmt"
 	"testing"
 
-	"mosix/internal/config"
-	"mosix/internal/id"
 	"mosix/lab"
 	"mosix/test/cluster"
 	"mosix/test/wait"
 )
-
-// TestOlderHostGetsOnlyUnprotected: an idle node that cannot protect gets a process only after a rule
-// has switched its protection off.
-func TestOlderHostGetsOnlyUnprotected(t *testing.T) {
-	cluster.Parallel(t)
-	c := cluster.Start(t, lab.Options{Name: "olderhost", Nodes: 2, CPUs: []float64{0.1}, Policy: "default", Protect: "on",
-		Configure: func(_ id.Node, conf *config.Config) { conf.Rules = "/tmp/rules.toml" }})
-	u := userOn(t, c, "n1")
-	check(t, c.Arm("n2", "agent-without-protection error"))
-	_, err := c.AgentKill("n2")
-	check(t, err)
-	_, err = c.AgentStart("n2")
-	check(t, err)
-	u.await("mosixctl status", `Cannot protect guests: n2\.`)
-
-	whyNot := fmt.Sprint("mosixctl why-not ", startLoop(t, c, "n1", ""), startLoop(t, c, "n1", ""), startLoop(t, c, "n1", ""))
-	u.await(whyNot, `stays: it may not move to n2: its mosixd is too old to protect guests\s+protection no other node can protect it`)
-	if n := departures(t, c)["n2"]; n != 0 {
-		t.Errorf("%d processes have moved to n2", n)
-	}
-	runScript(t, c, cluster.Root, `printf '[[rule]]\ncommand = "sh"\nprotect = "off"\n' >/tmp/rules.toml`)
-	u.await("mosixctl ps", ` n2 +away .* none +sh`)
-}
 
 // TestCopiesAndTakeoversAreShown follows a process through its move and its takeover.
 func TestCopiesAndTakeoversAreShown(t *testing.T) {
