@@ -182,7 +182,7 @@ func (n *Node) open(source Source) error {
 	}
 	admit += n.conf.Name
 	if errors.Is(err, identity.ErrNotAdmitted) {
-		return fmt.Errorf("%w.\nTo make a new cluster:       sudo mosixctl cluster init\nTo join one:                 sudo mosixctl cluster join TOKEN\nWith the authority at hand:  %s", err, admit)
+		return fmt.Errorf("%w.\nTo make a new cluster:       sudo mosixctl cluster init\nTo join one:                 sudo mosixctl cluster join\nWith the authority at hand:  %s", err, admit)
 	}
 	if err != nil && !errors.Is(err, identity.ErrExpired) {
 		return err

@@ -173,7 +173,7 @@ func (t *table) refusal(n *memberlist.Node, err error) Problem {
 		x.What = ProblemCluster
 		x.Text = fmt.Sprintf("The node %q at %s belongs to another cluster: its certificate is from another authority. %s", n.Name, n.Address(), oneCluster)
 	case errors.Is(err, identity.ErrRemoved):
-		x.Text = fmt.Sprintf("The node %q at %s wants to come back, but %v. To add it again, run there: sudo mosixctl cluster join --replace TOKEN", n.Name, n.Address(), err)
+		x.Text = fmt.Sprintf("The node %q at %s wants to come back, but %v. To add it again, run there: sudo mosixctl cluster join --replace", n.Name, n.Address(), err)
 	case errors.Is(err, identity.ErrExpired):
 		x.Text = fmt.Sprintf("The certificate of the node %q at %s has expired. Renew it there: %s", n.Name, n.Address(), admitAgain)
 	}

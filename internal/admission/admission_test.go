@@ -111,6 +111,23 @@ func TestJoin(t *testing.T) {
 
 // TestJoinAfterInit: a machine that has made a cluster by mistake joins another one. It no longer signs
 // with its own authority, but keeps the key.
+func TestRevokeBySecret(t *testing.T) {
+	c := newCluster(t)
+	shown, other := c.admits(t, time.Hour, 0), c.admits(t, time.Hour, 0)
+	for _, want := range []bool{true, false} {
+		got, err := Revoke(t.Context(), shown)
+		if got != want || err != nil {
+			t.Errorf("Revoke = %v, %v; want %v", got, err, want)
+		}
+	}
+	if _, err := join(t, shown, t.TempDir(), "n2"); !errors.Is(err, ErrRefused) {
+		t.Errorf("join with the revoked token: %v", err)
+	}
+	if _, err := join(t, other, t.TempDir(), "n2"); err != nil {
+		t.Errorf("join with another token: %v", err)
+	}
+}
+
 func TestJoinAfterInit(t *testing.T) {
 	dir := newCluster(t).StateDir
 	if _, err := join(t, newCluster(t).admits(t, time.Hour, 0), dir, "n2"); err != nil {

@@ -45,40 +45,72 @@ func Join(ctx context.Context, t Token, stateDir string, name id.Node) (Joined, 
 	return Joined{}, fmt.Errorf("cannot reach the cluster: %w. Is mosixd running there, and does its firewall let this port through?", errors.Join(failures...))
 }
 
-func ask(ctx context.Context, t Token, addr, stateDir string, key ed25519.PrivateKey, name id.Node) (Joined, error) {
+// Revoke asks the node that has made t to revoke it. It reports whether t was still valid.
+func Revoke(ctx context.Context, t Token) (bool, error) {
+	_, key, err := ed25519.GenerateKey(nil) // the secret alone gives this right
+	if err != nil {
+		return false, err
+	}
+	var failures []error
+	for _, addr := range t.Addresses {
+		a, err := exchange(ctx, t, addr, key, request{Secret: t.Secret[:], Revoke: true})
+		if err == nil {
+			return a.Revoked, nil
+		}
+		failures = append(failures, fmt.Errorf("%s: %w", addr, err))
+	}
+	return false, errors.Join(failures...)
+}
+
+// certifiedAnswer is the answer of a node that has proved its membership in the token's cluster.
+type certifiedAnswer struct {
+	answer
+	by        id.Node
+	authority ed25519.PublicKey
+}
+
+// exchange sends q to the node at addr. A refusal is an error.
+func exchange(ctx context.Context, t Token, addr string, key ed25519.PrivateKey, q request) (a certifiedAnswer, err error) {
 	ctx, cancel := context.WithTimeout(ctx, perAddress)
 	defer cancel()
 	c, other, err := transport.DialToJoin(ctx, addr, key)
 	if err != nil {
-		return Joined{}, err
+		return a, err
 	}
 	defer c.Close()
-	by, authority, err := certified(c, t.Authority, other)
+	a.by, a.authority, err = certified(c, t.Authority, other)
+	if err != nil {
+		return a, err
+	}
+	if err := send(c, q); err != nil {
+		return a, err
+	}
+	if err := receive(c, &a.answer); err != nil {
+		return a, err
+	}
+	if a.Refusal != "" {
+		return a, fmt.Errorf("%w: %s", ErrRefused, a.Refusal)
+	}
+	return a, nil
+}
+
+func ask(ctx context.Context, t Token, addr, stateDir string, key ed25519.PrivateKey, name id.Node) (Joined, error) {
+	a, err := exchange(ctx, t, addr, key, request{Secret: t.Secret[:], Name: name})
 	if err != nil {
 		return Joined{}, err
 	}
-	if err := send(c, request{Secret: t.Secret[:], Name: name}); err != nil {
-		return Joined{}, err
-	}
-	var a answer
-	if err := receive(c, &a); err != nil {
-		return Joined{}, err
-	}
-	if a.Refusal != "" {
-		return Joined{}, fmt.Errorf("%w: %s", ErrRefused, a.Refusal)
-	}
-	j := Joined{By: by, Clock: time.Until(a.Now)}
-	p := identity.Papers{Certificate: a.Certificate, Authority: authority, ClusterKey: a.ClusterKey}
+	j := Joined{By: a.by, Clock: time.Until(a.Now)}
+	p := identity.Papers{Certificate: a.Certificate, Authority: a.authority, ClusterKey: a.ClusterKey}
 	public := key.Public().(ed25519.PublicKey)
 	if err := p.Verify(public); err != nil {
-		return j, fmt.Errorf("%w: %s sent a certificate or key that this machine cannot use: %w (its clock is %v ahead)", ErrRefused, by, err, j.Clock.Round(time.Second))
+		return j, fmt.Errorf("%w: %s sent a certificate or key that this machine cannot use: %w (its clock is %v ahead)", ErrRefused, a.by, err, j.Clock.Round(time.Second))
 	}
 	// The members come first: a machine that has a certificate must be able to find the cluster.
 	if err = SaveMembers(stateDir, a.Members); err == nil {
 		err = p.Store(stateDir, public)
 	}
 	if err != nil {
-		return j, fmt.Errorf("%s has admitted this machine, but %w: %w", by, errNotSaved, err)
+		return j, fmt.Errorf("%s has admitted this machine, but %w: %w", a.by, errNotSaved, err)
 	}
 	return j, nil
 }

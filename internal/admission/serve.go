@@ -29,6 +29,7 @@ type proof struct {
 type request struct {
 	Secret []byte  `json:"secret"`
 	Name   id.Node `json:"name"`
+	Revoke bool    `json:"revoke,omitempty"` // the machine does not want to join, but to end the token
 }
 
 type answer struct {
@@ -36,6 +37,7 @@ type answer struct {
 	Certificate []byte    `json:"certificate,omitempty"`
 	ClusterKey  []byte    `json:"cluster_key,omitempty"`
 	Members     []string  `json:"members,omitempty"` // addresses of the members' membership ports
+	Revoked     bool      `json:"revoked,omitempty"` // the token was valid until this request
 	Now         time.Time `json:"now"`               // the clock of the node
 }
 
@@ -67,6 +69,10 @@ func (d *Desk) Serve(c net.Conn, key ed25519.PublicKey) {
 	if err := receive(c, &q); err != nil {
 		return
 	}
+	if q.Revoke {
+		_ = send(c, d.revoke(q)) // the machine notices a lost answer
+		return
+	}
 	cert, err := d.admit(q, key)
 	var a answer
 	if err != nil {
@@ -79,6 +85,25 @@ func (d *Desk) Serve(c net.Conn, key ed25519.PublicKey) {
 	if err := send(c, a); err == nil && a.Refusal == "" {
 		d.Admitted(cert, c.RemoteAddr())
 	}
+}
+
+// revoke ends the token of q. It looks the whole secret up first, because the ID of a token is public.
+func (d *Desk) revoke(q request) answer {
+	if len(q.Secret) != len(Secret{}) {
+		return answer{}
+	}
+	secret := Secret(q.Secret)
+	err := d.Book.Check(secret)
+	if err == nil {
+		_, err = d.Book.Revoke(secret.ID())
+	}
+	if errors.Is(err, ErrNotValid) {
+		return answer{}
+	} else if err != nil {
+		return answer{Refusal: err.Error()}
+	}
+	d.Log.Info("revoked a token that a machine has had in a command line", "id", secret.ID())
+	return answer{Revoked: true}
 }
 
 func (d *Desk) admit(q request, key ed25519.PublicKey) (none identity.Certificate, err error) {

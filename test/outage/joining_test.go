@@ -63,15 +63,15 @@ func tryOnNode(c *cluster.Cluster, node id.Node, script string) (string, error) 
 	return string(out), err
 }
 
-// joinLine returns the command that cluster init or token has printed.
+// joinLine returns a command that joins with the token that cluster init or token has printed.
 func joinLine(t *testing.T, text string) string {
 	t.Helper()
 	for line := range strings.Lines(text) {
-		if line = strings.TrimSpace(line); strings.HasPrefix(line, "sudo mosixctl cluster join ") {
-			return strings.TrimPrefix(line, "sudo ") + " --config " + own + "/mosixd.toml"
+		if strings.HasPrefix(line, "  mosix-") {
+			return joinWith(api.Token{Token: strings.TrimSpace(line)})
 		}
 	}
-	t.Fatalf("no line to join with in:\n%s", text)
+	t.Fatalf("no token on a line of its own in:\n%s", text)
 	return ""
 }
 

@@ -48,7 +48,7 @@ func (s script) token(node id.Node, command, pattern string) (k api.Token) {
 	return k
 }
 
-func joinWith(k api.Token) string { return "mosixctl cluster join " + k.Token + ownConfig }
+func joinWith(k api.Token) string { return "echo " + k.Token + " | mosixctl cluster join" + ownConfig }
 
 // TestRepeating runs init, join and leave with --if-needed: twice, and after interruptions.
 func TestRepeating(t *testing.T) {
@@ -64,7 +64,7 @@ func TestRepeating(t *testing.T) {
 	first := s.token("n1", initIfNeeded, `"unchanged":false`)
 	s.expect("n1", "cat "+state+"/authority.key", 0, regexp.QuoteMeta(authority))
 	second := s.token("n1", initIfNeeded, `"unchanged":true`)
-	s.expect("n1", initIfNeeded, 0, `^unchanged.*cluster join mosix-`)
+	s.expect("n1", initIfNeeded, 0, `(?s)^unchanged.*cluster join\n.*\n  mosix-`)
 	s.expect("n1", joinWith(first)+" --if-needed", 0, `unchanged`)
 
 	// n2 has made a cluster of its own by mistake. Its agent runs.
@@ -160,6 +160,22 @@ func TestRevokingTokens(t *testing.T) {
 	s.expect("n2", joinWith(kept), 0, "")
 	s.expect("n1", token+"list --json", 0, `^{"tokens":\[{"id":"`+kept.ID+`","made_unix_ms":\d+,"expires_unix_ms":\d+,"machines":2},`)
 	s.expect("n2", token+"list --json", 0, `^{"tokens":\[\]}`)
+}
+
+// TestTokenAsArgument checks that a token which ps could show admits no further machine.
+func TestTokenAsArgument(t *testing.T) {
+	cluster.Parallel(t)
+	const token, join = ctl + "cluster token ", "mosixctl cluster join" + ownConfig + " "
+	s := script{t, bare(t, "shown", 3)}
+	shown := s.token("n1", initIfNeeded, "")
+	s.expect("n2", join+shown.Token, 0, `it is revoked now.*n2 is a node`)
+	s.expect("n3", joinWith(shown), 1, `token is not valid`)
+	s.expect("n2", join+s.token("n1", token, "").Token+" --if-needed", 0, `unchanged.*it is revoked now`)
+	s.expect("n2", join+s.token("n1", token, "").Token, 1, `it is revoked now.*already in a cluster`)
+	s.expect("n1", token+"list --json", 0, `^{"tokens":\[\]}`)
+
+	single := s.expect("n1", token+"--valid 10m --machines 1 | sed -n 's/.*cluster join //p'", 0, `^mosix-\S+\n$`)
+	s.expect("n3", "echo "+strings.TrimSpace(single)+" | "+join+"-", 0, `^n3 is a node`)
 }
 
 // TestRestoringTheFirstMachine follows docs/cluster.md. The machine n3 takes the place of n1, which dies.

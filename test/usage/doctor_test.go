@@ -23,7 +23,7 @@ func TestFirstDays(t *testing.T) {
 	}})
 	n1, n2 := userOn(t, c, "n1"), userOn(t, c, "n2")
 
-	const conf, advice = " --config /tmp/new.toml", `sudo mosixctl cluster init +# or: sudo mosixctl cluster join TOKEN`
+	const conf, advice = " --config /tmp/new.toml", `sudo mosixctl cluster init +# or: sudo mosixctl cluster join`
 	n1.write("/tmp/new.toml", `state_dir = "/run/new"`)
 	for _, l := range []login{n1, n1.root()} {
 		l.expect("mosixctl doctor"+conf, 1, `not in a cluster.\s+\$ `+advice+`$`)

@@ -64,9 +64,11 @@ func TestPackages(t *testing.T) {
 	}
 	// The upgrade must replace a profile that an earlier version has installed.
 	deb.run("echo '# version 1' >>/etc/profile.d/mosix.sh; md5sum /etc/profile.d/mosix.sh >/etc/mosix/.profile.md5")
-	join := regexp.MustCompile(`mosixctl cluster join \S+`).FindString(deb.run("mosixctl cluster init"))
-	rpm.run(join)
-	made.run(join)
+	token := regexp.MustCompile(`mosix-\S+`).FindString(deb.run("mosixctl cluster init"))
+	rpm.run("echo " + token + " | mosixctl cluster join")
+	asked := made.terminal("sh")
+	asked.press("mosixctl cluster join\r", `Paste the token`)
+	asked.press(token+"\r", `is a node of the cluster`)
 	const three = `(?s)n1 +alive .*n2 +alive .*n3 +alive `
 	u.await("mosixctl status", three)
 	u.expect("zcat /usr/share/man/man5/mosixd.toml.5.gz /usr/share/man/man8/mosixd.8.gz", 0, `(?s)owner_idle.*SIGTERM`)

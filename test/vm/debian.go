@@ -69,7 +69,7 @@ func StartPair(ctx context.Context, kernels [2]string, toml string, programs ...
 	}
 	out, err := p.Nodes[0].Run("mosixctl cluster init; sync")
 	if err == nil {
-		_, err = p.Nodes[1].Run(regexp.MustCompile(`mosixctl cluster join \S+`).FindString(out) + "; sync")
+		_, err = p.Nodes[1].Run("echo " + regexp.MustCompile(`mosix-\S+`).FindString(out) + " | mosixctl cluster join; sync")
 	}
 	if err != nil {
 		return nil, err

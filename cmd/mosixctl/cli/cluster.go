@@ -31,7 +31,7 @@ func (a *app) clusterInit() *cobra.Command {
 	c := a.JSONFlag(&cobra.Command{
 		Use:   "init [DIR]",
 		Short: "Make a cluster, with this machine as its first node",
-		Long: `Make a cluster with this machine as its first node, start the agent, and print the line with which
+		Long: `Make a cluster with this machine as its first node, start the agent, and print the token with which
 other machines join. This node then has the key of the cluster's authority, which admits nodes.
 
 With DIR, make only an authority, and no node. Nodes join by "mosixctl cluster admit". So the key of

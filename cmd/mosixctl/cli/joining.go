@@ -9,6 +9,7 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"sync"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -36,6 +37,7 @@ type joinOptions struct {
 	file, name        string
 	replace, ifNeeded bool
 	wait              console.Span
+	tokenUsed         func() // called as soon as the command does not need its token any more
 }
 
 // peerWait is how long a command waits until a started agent has found another node.
@@ -44,11 +46,14 @@ const peerWait = 15 * time.Second
 func (a *app) clusterJoin() *cobra.Command {
 	o := joinOptions{file: config.Path, wait: console.Span(peerWait)}
 	c := a.JSONFlag(&cobra.Command{
-		Use:   "join TOKEN",
+		Use:   "join [-|TOKEN]",
 		Short: "Make this machine a node of a cluster",
-		Long: `Make this machine a node of the cluster that TOKEN belongs to, and start its agent. "mosixctl cluster
-init" and "mosixctl cluster token" print the token. With - as TOKEN, it is read from standard input, so
-other users of this machine cannot see it in the list of processes.
+		Long: `Make this machine a node of the cluster that a token belongs to, and start its agent. "mosixctl cluster
+init" and "mosixctl cluster token" print the token. Paste it when this command asks, or pass it on
+standard input.
+
+Other users can see a TOKEN that is an argument, with ps. So the command revokes such a token, also if
+this machine cannot join.
 
 The machine makes its own private key, which never leaves it.
 
@@ -58,9 +63,13 @@ exit status is still 0, because the machine is admitted.
 With --if-needed, a machine that is in the token's cluster is no error, also if the token is no longer
 valid. The command completes an interrupted run, starts a stopped agent, or says "unchanged". A machine
 that is in another cluster, has another name or was removed also needs --replace.`,
-		Args: cobra.ExactArgs(1),
+		Args: cobra.MaximumNArgs(1),
 		RunE: func(c *cobra.Command, args []string) error {
-			text, err := a.tokenText(args[0])
+			arg := "-"
+			if len(args) > 0 {
+				arg = args[0]
+			}
+			text, err := a.tokenText(arg)
 			if err != nil {
 				return err
 			}
@@ -68,6 +77,11 @@ that is in another cluster, has another name or was removed also needs --replace
 			if err != nil {
 				return console.Usagef("%w", err)
 			}
+			o.tokenUsed = func() {}
+			if arg != "-" {
+				o.tokenUsed = sync.OnceFunc(func() { a.revokeShown(c.Context(), t) })
+			}
+			defer o.tokenUsed()
 			if o.wait < 0 {
 				return console.Usagef("--wait %s: want a time such as 30s, or 0", &o.wait)
 			}
@@ -113,6 +127,9 @@ func (a *app) join(c *cobra.Command, t admission.Token, o joinOptions) error {
 	r := joinResult{Node: id.Node(conf.Name), Members: []string{}}
 	if r.By, err = a.getAdmitted(ctx, t, conf, o); err != nil {
 		return err
+	}
+	if r.By != "" {
+		o.tokenUsed()
 	}
 	if rename {
 		if err := setName(o.file, o.name); err != nil {

@@ -147,7 +147,7 @@ func (a *app) printDeparture(d api.Departure) error {
 		fmt.Fprintf(a.Out, "The key of the cluster's authority is now %s.\nIt can still admit machines, and only it can promote nodes. Move it to the state directory of another node, or delete it.\n",
 			filepath.Join(d.AuthorityDir, identity.AuthorityKeyFile))
 	}
-	_, err := fmt.Fprintln(a.Out, "To join again, use a new token: sudo mosixctl cluster join TOKEN")
+	_, err := fmt.Fprintln(a.Out, "To join again, use a new token: sudo mosixctl cluster join")
 	return err
 }
 

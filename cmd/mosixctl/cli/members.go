@@ -113,7 +113,7 @@ func (a *app) printRecertified(r api.Removed) {
 	}
 	if len(r.MustJoin) > 0 {
 		fmt.Fprintf(a.Out, "These nodes are off or have an earlier release, and have lost the certificates that it had signed: %s.\n"+
-			"Run on each of them: sudo mosixctl cluster join --replace TOKEN\n", nodeNames(r.MustJoin))
+			"Run on each of them: sudo mosixctl cluster join --replace\n", nodeNames(r.MustJoin))
 	}
 }
 

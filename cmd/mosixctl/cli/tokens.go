@@ -1,8 +1,11 @@
 package cli
 
 import (
+	"bufio"
+	"context"
 	"fmt"
 	"io"
+	"os"
 	"strconv"
 	"time"
 
@@ -10,14 +13,20 @@ import (
 
 	"mosix/cmd/mosixctl/cli/console"
 	"mosix/internal/admission"
+	"mosix/internal/kern"
 	"mosix/node/api"
 )
 
 // tokenValid is how long a token is valid, unless the administrator says otherwise.
 const tokenValid = 24 * time.Hour
 
+// printToken says how to join with t. Only a token for one machine is an argument: ps and sudo's log show that.
 func (a *app) printToken(t api.Token, machines int) {
-	fmt.Fprintf(a.Out, "  sudo mosixctl cluster join %s\n\n", t.Token)
+	if machines == 1 {
+		fmt.Fprintf(a.Out, "  sudo mosixctl cluster join %s\n\n", t.Token)
+	} else {
+		fmt.Fprintf(a.Out, "  sudo mosixctl cluster join\n\nPaste this token when it asks:\n\n  %s\n\n", t.Token)
+	}
 	who := "Any number of machines"
 	if machines > 0 {
 		who = "At most " + console.Count(machines, "machine")
@@ -33,9 +42,10 @@ func (a *app) clusterToken() *cobra.Command {
 	var req api.TokenRequest
 	c := a.JSONFlag(&cobra.Command{
 		Use:   "token",
-		Short: "Print a line with which other machines join the cluster; list and revoke tokens",
-		Long: `Print a line with which other machines join the cluster. It works until the token expires. Run this as
-root on the node where the cluster was made, or on a promoted one.`,
+		Short: "Print a token with which other machines join the cluster; list and revoke tokens",
+		Long: `Print a token with which other machines join the cluster, until it expires. With --machines 1, the token
+is a part of the printed command. Run this as root on the node where the cluster was made, or on a
+promoted one.`,
 		Example: "  sudo mosixctl cluster token --valid 1h --machines 1",
 		Args:    cobra.NoArgs,
 		RunE: func(c *cobra.Command, _ []string) error {
@@ -112,11 +122,32 @@ Exit status: 0 if the token is revoked, 1 if this node has no such token.`,
 	})
 }
 
-// tokenText returns arg, or the standard input if arg is "-".
+// revokeShown revokes a token that was an argument of this process, unless it is used up.
+func (a *app) revokeShown(ctx context.Context, t admission.Token) {
+	const why = "other users could see the token, because it was an argument"
+	wasValid, err := admission.Revoke(ctx, t)
+	if err != nil {
+		fmt.Fprintf(a.Err, "mosixctl: %s, and it is not revoked: %v\n", why, err)
+		fmt.Fprintf(a.Err, "  Run on the node that has made it: sudo mosixctl cluster token revoke %s\n", t.Secret.ID())
+	} else if wasValid {
+		fmt.Fprintf(a.Err, "mosixctl: %s, so it is revoked now.\n", why)
+		fmt.Fprintln(a.Err, "  sudo mosixctl cluster token makes a new one. Without an argument, this command asks for it.")
+	}
+}
+
+// tokenText returns arg, or the standard input if arg is "-". From a terminal it reads one line.
 func (a *app) tokenText(arg string) (string, error) {
 	if arg != "-" {
 		return arg, nil
 	}
-	b, err := io.ReadAll(io.LimitReader(a.In, 4096))
-	return string(b), err
+	in := io.LimitReader(a.In, 4096)
+	f, isFile := a.In.(*os.File)
+	if !isFile || !kern.IsTerminal(f) {
+		b, err := io.ReadAll(in)
+		return string(b), err
+	}
+	fmt.Fprint(a.Err, "Paste the token, and press Enter: ")
+	lines := bufio.NewScanner(in)
+	lines.Scan()
+	return lines.Text(), lines.Err()
 }

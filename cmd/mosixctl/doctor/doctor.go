@@ -60,7 +60,7 @@ const (
 	editConfig    = "sudoedit /etc/mosix/mosixd.toml && sudo mosixctl agent restart"
 	reload        = "sudo mosixctl agent reload"
 	editAndReload = "sudoedit /etc/mosix/mosixd.toml && " + reload
-	joinAgain     = "sudo mosixctl cluster join --replace TOKEN"
+	joinAgain     = "sudo mosixctl cluster join --replace"
 	mostSkew      = 2 * time.Second
 	mostHeld      = 5
 )

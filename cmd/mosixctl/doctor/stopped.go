@@ -15,7 +15,7 @@ import (
 )
 
 // InitOrJoin is the advice for a machine that is not in a cluster.
-const InitOrJoin = "sudo mosixctl cluster init   # or: sudo mosixctl cluster join TOKEN"
+const InitOrJoin = "sudo mosixctl cluster init   # or: sudo mosixctl cluster join"
 
 // LacksCertificate reports whether this machine has no certificate. It returns false if the caller
 // may not look into the state directory.
