@@ -93,14 +93,15 @@ func rightsToRehome(pid int, account control.Account) (*relayed, error) {
 // answerRehome starts mosixctl for a user of the node at the other end of c, and connects the two.
 func (jc *jobCommands) answerRehome(c transport.Conn, q relayed, warrant []byte) {
 	var conn *os.File
-	var err error
+	account, err := jc.accountFor(jc.ctx, c.Peer(), warrant, q)
 	switch what, closed := jc.presence.closed(); {
-	case !jc.cluster.trusts(c.Peer(), warrant):
-		err = fmt.Errorf("it does not trust the users of %s; see the key trust in mosixd.toml(5)", c.Peer())
+	case err != nil:
+	case account.UID == 0:
+		err = errors.New("no job gets root's rights on another node")
 	case closed != "" && what != oldKernel:
 		err = errors.New(closed)
 	default:
-		conn, err = jc.startReceiver(q)
+		conn, err = jc.startReceiver(account, q)
 	}
 	jc.log.Info("a user of another node moves a job here for good", "node", c.Peer(), "user", q.User, "err", err)
 	if err != nil {
@@ -114,11 +115,7 @@ func (jc *jobCommands) answerRehome(c transport.Conn, q relayed, warrant []byte)
 
 // startReceiver starts mosixctl rehome-receiver as an ordinary user, and returns the other end of its standard input.
 // Unless q.Groups is nil, it gets only the groups of the user with these names.
-func (jc *jobCommands) startReceiver(q relayed) (*os.File, error) {
-	a, ok := control.AccountNamed(q.User)
-	if !ok || a.UID == 0 {
-		return nil, fmt.Errorf("it has no ordinary user with the name %q", q.User)
-	}
+func (jc *jobCommands) startReceiver(a control.Account, q relayed) (*os.File, error) {
 	var gids []uint32
 	for name, gid := range a.NamedGroups() {
 		if q.Groups == nil || slices.Contains(q.Groups, name) {

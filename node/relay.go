@@ -72,11 +72,11 @@ func (rc *reception) answerRelayed(c transport.Conn, q relayed, warrant []byte) 
 		_, _ = io.CopyN(io.Discard, c, maxRequest)
 		cancel()
 	})
-	asker := control.Visitor
-	if rc.cluster.trusts(c.Peer(), warrant) {
-		asker = q.account()
-	}
-	if q.Body != nil && asker != control.Visitor {
+	account, err := rc.jobCommands.accountFor(ctx, c.Peer(), warrant, q)
+	asker := control.Asker{UID: account.UID, GID: account.GID, Remote: true}
+	if err != nil {
+		asker = control.Visitor(err.Error())
+	} else if q.Body != nil {
 		rc.log.Info("command from another node", "node", c.Peer(), "user", q.User, "request", q.Name, "body", string(q.Body))
 	}
 	reply := rc.server.Answer(ctx, asker, q.Request)
@@ -84,25 +84,32 @@ func (rc *reception) answerRelayed(c transport.Conn, q relayed, warrant []byte) 
 	_ = json.NewEncoder(c).Encode(reply)
 }
 
-// trusts reports whether the users of a node get the rights of the local accounts with the same
-// names.
-func (cl *cluster) trusts(node id.Node, warrant []byte) bool {
-	if cl.current().Trust != config.TrustAdmitters {
-		return cl.current().Trust == config.TrustAll
+// accountFor returns the local account as which the user of q, who is on node, may act. Its error is
+// for that user. Root gets the zero Account.
+func (jc *jobCommands) accountFor(ctx context.Context, node id.Node, warrant []byte, q relayed) (none control.Account, err error) {
+	trust := jc.current().Trust
+	if trust == config.TrustNone || trust == config.TrustAdmitters && !jc.cluster.isAdmitter(node, warrant) {
+		return none, fmt.Errorf("%s does not trust the users of %s; run the command there, or see the key trust in mosixd.toml(5)", jc.name, node)
 	}
-	return slices.ContainsFunc(cl.peer.Members(), func(m peer.Member) bool {
-		return m.Name == node && cl.ident.CheckWarrant(warrant, m.Cert.Key) == nil
-	})
-}
-
-// account returns the local user who has the same name as the sender, or control.Visitor.
-func (q relayed) account() control.Asker {
 	if q.Root {
-		return control.Asker{Remote: true}
+		return none, nil
 	}
 	a, ok := control.AccountNamed(q.User)
 	if !ok || a.UID == 0 {
-		return control.Visitor
+		return none, fmt.Errorf("%s has no ordinary user with the name %q", jc.name, q.User)
 	}
-	return control.Asker{UID: a.UID, GID: a.GID, Remote: true}
+	if trust == config.TrustAll {
+		return a, nil
+	}
+	if err := jc.permits.rules.Trusts(ctx, a, node); err != nil {
+		return none, fmt.Errorf("the account %s on %s does not trust its namesake on %s; %w", a.Name, jc.name, node, err)
+	}
+	return a, nil
+}
+
+// isAdmitter reports whether warrant lets node admit machines.
+func (cl *cluster) isAdmitter(node id.Node, warrant []byte) bool {
+	return slices.ContainsFunc(cl.peer.Members(), func(m peer.Member) bool {
+		return m.Name == node && cl.ident.CheckWarrant(warrant, m.Cert.Key) == nil
+	})
 }

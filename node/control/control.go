@@ -11,6 +11,7 @@ import (
 	"mosix/internal/id"
 	"mosix/internal/image"
 	"mosix/internal/procfs"
+	"mosix/migrator/eligible"
 	"mosix/node/api"
 )
 
@@ -22,6 +23,8 @@ type Asker struct {
 	// Remote is set if the asker is on another node. UID is then the local account with the same
 	// name.
 	Remote bool
+	// Distrust says why an asker of another node has no account here, and what would change that.
+	Distrust string
 }
 
 // Root says whether the asker is root.
@@ -162,6 +165,11 @@ func (a Asker) explanation(e Explanation) api.Explanation {
 	out := e.Explanation
 	out.Process = a.process(e.UID, out.Process)
 	out.Refusals = a.refusals(e.UID, out.Refusals)
+	for i, r := range out.Refusals {
+		if r.What == eligible.NotTraceable && a.Distrust != "" {
+			out.Refusals[i].Why = a.Distrust
+		}
+	}
 	out.Unfit = a.refusals(e.UID, out.Unfit)
 	out.Unsavable = a.refusals(e.UID, out.Unsavable)
 	return out

@@ -28,7 +28,7 @@ func TestQueueReports(t *testing.T) {
 	expect(Asker{UID: 2}, 0, queuesPerUser)
 	expect(Asker{UID: 2}, time.Minute, 0)
 	expect(Asker{}, 0, queuesPerUser+1)
-	expect(Visitor, 0, 0)
+	expect(Visitor("not trusted"), 0, 0)
 	for uid := range uint32(queuesInAll) {
 		b.put(100+uid, api.Queue{}, now)
 	}

@@ -63,7 +63,7 @@ func TestOverview(t *testing.T) {
 	for _, name := range []id.Node{"down", "n1", "n2"} {
 		f.status.Nodes = append(f.status.Nodes, api.Node{Name: name, State: api.NodeAlive})
 	}
-	o, err := NewServer(f, slog.New(slog.DiscardHandler)).Overview(t.Context(), Visitor, false)
+	o, err := NewServer(f, slog.New(slog.DiscardHandler)).Overview(t.Context(), Visitor("not trusted"), false)
 	if ps := o.Processes; err != nil || len(ps) != 2 || ps[0].PID != 2 || ps[1].User != "ann" || ps[1].Name != "" || len(o.Missing) != 1 || o.Missing[0].Node != "down" {
 		t.Errorf("%+v, %v", o, err)
 	}

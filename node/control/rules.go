@@ -17,8 +17,8 @@ type Users interface {
 
 func handleUsers(handle func(string, func(http.ResponseWriter, *http.Request) (int, any)), users Users) {
 	handle("GET /v1/rules", func(_ http.ResponseWriter, r *http.Request) (int, any) {
-		if AskerOf(r) == Visitor {
-			return result(nil, fmt.Errorf("%w: the other node does not trust this one, or has no user with your name; run the command there", ErrForbidden))
+		if why := AskerOf(r).Distrust; why != "" {
+			return result(nil, fmt.Errorf("%w: %s", ErrForbidden, why))
 		}
 		return result(users.UserRules(r.Context(), AskerOf(r), api.RulesRequest{Op: api.OpShow}))
 	})

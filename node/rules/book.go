@@ -48,6 +48,7 @@ type Book struct {
 	admin     adminFile
 	choices   choices
 	userFiles userFiles
+	trusted   userFiles // their lists of trusted nodes
 }
 
 // Open reads the saved choices of users. The files of rules are read when they are needed.
@@ -56,6 +57,7 @@ func Open(o Options) *Book {
 	if b.choices.open(conf.StateDir); b.choices.err != nil {
 		o.Log.Error("the balancer leaves all processes of this node where they are", "err", b.choices.err)
 	}
+	b.trusted = userFiles{read: readTrusted, changed: func(uint32, userFile, userFile) {}, valid: Patience, byUID: map[uint32]*cachedFile{}}
 	if !conf.UserRules {
 		return b
 	}

@@ -50,22 +50,28 @@ func (f userFile) problem() string {
 // readUserFile reads the rules of an account. last is the previous result. The call blocks for as
 // long as the file system does.
 func readUserFile(a control.Account, last userFile) userFile {
-	if !filepath.IsAbs(a.Home) {
-		return userFile{}
-	}
-	f := userFile{account: a, path: filepath.Join(a.Home, userRulesPath)}
-	read := func() error { return f.load(last) }
-	if f.err = kern.AsUser(a.UID, a.GID, nil, read); errors.Is(f.err, fs.ErrPermission) {
-		f.err = kern.AsUser(a.UID, a.GID, a.Groups(), read) // Groups starts a program, so it comes second
-	}
+	f := readHomeFile(a, userRulesPath, func(f *userFile) error { return f.load(last) })
 	if f.err != nil {
 		f.list = last.list
 	}
 	return f
 }
 
-// load fills in f. The calling thread has the user's rights, also for the paths that rules name.
-func (f *userFile) load(last userFile) (err error) {
+// readHomeFile calls load with the rights of account a, for a file in its home directory.
+func readHomeFile(a control.Account, name string, load func(*userFile) error) userFile {
+	if !filepath.IsAbs(a.Home) {
+		return userFile{}
+	}
+	f := userFile{account: a, path: filepath.Join(a.Home, name)}
+	read := func() error { return load(&f) }
+	if f.err = kern.AsUser(a.UID, a.GID, nil, read); errors.Is(f.err, fs.ErrPermission) {
+		f.err = kern.AsUser(a.UID, a.GID, a.Groups(), read) // Groups starts a program, so it comes second
+	}
+	return f
+}
+
+// loadText reads the file of f, if there is one. existed says that the last reading has found it.
+func (f *userFile) loadText(existed bool) (err error) {
 	home, homeErr := os.Stat(f.account.Home)
 	if homeErr == nil && !isOwnHome(f.account, home) {
 		f.path = ""
@@ -75,13 +81,20 @@ func (f *userFile) load(last userFile) (err error) {
 	if errors.Is(err, fs.ErrNotExist) || errors.Is(err, syscall.ENOTDIR) {
 		if _, linkErr := os.Lstat(f.path); linkErr == nil {
 			err = errors.New("it is a symbolic link to a missing file")
-		} else if homeErr != nil && last.exists {
+		} else if homeErr != nil && existed {
 			err = errors.New("the home directory is missing; is it mounted?")
 		} else {
 			return nil
 		}
 	}
-	if f.exists = true; err != nil {
+	f.exists = true
+	return err
+}
+
+// load fills in f. The calling thread has the user's rights, also for the paths that rules name.
+func (f *userFile) load(last userFile) error {
+	err := f.loadText(last.exists)
+	if err != nil || !f.exists {
 		return err
 	}
 	if last.err == nil && bytes.Equal(f.text, last.text) {

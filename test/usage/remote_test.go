@@ -26,6 +26,16 @@ func TestOtherNodes(t *testing.T) {
 	own, far := n1.sleeper("near"), n2.sleeper("far")+"@n2"
 	n2.sleeper("far")
 
+	// The name alone gives no rights. The refusal has the line that does.
+	const allow = `mkdir -p ~/.config/mosix && echo 'n1' >>~/.config/mosix/trusted_nodes`
+	n1.expect("mosixctl ps --node n2 -a | grep 'far 360[0]'", 1, `^$`)
+	n1.expect("mosixctl explain "+far+" || :", 0, `(?s)does\s+not\s+trust\s+its\s+namesake`)
+	n1.expect("mosixctl migrate "+far+" n3", 3, allow)
+	n1.expect("mosixctl stay --node n2", 1, allow)
+	n1.expect("mosixctl rehome "+own+" n2", 3, allow)
+	n2.run(allow)
+	n2.su("user2").run(allow)
+
 	n1.expect("mosixctl migrate near far@n2 n3", 0, `^(.* moved from n[12] to n3.*\n?){3}$`)
 	n1.await("mosixctl ps -A", `^.*\n *`+own+`@n1 +n3 +away .*near 3600(\n.*@n2 +n3 .*far 3600){2}$`)
 	n1.await("mosixctl lock "+far+"; mosixctl ps -Aq --state locked --on N3 -u user1 -C 'f*'", `^`+far+`$`)

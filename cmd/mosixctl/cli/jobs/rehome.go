@@ -33,8 +33,8 @@ func (a App) rehomeCommand() *cobra.Command {
 		Short: "Move a job to another node for good, so that this one can be switched off",
 		Long: `Save a job, end it here, and continue it on NODE in the background, as mosixctl restart --detach
 would. NODE must have an account with your name, and the job's directories and input files under the
-same paths. It must trust this node (the key trust in mosixd.toml(5)). Open files that the job writes
-go with it, up to 1 GiB each. So do its temporary files, up to 1 GiB together.
+same paths. NODE and that account must trust this node; a refusal says what to do. Open files that the
+job writes go with it, up to 1 GiB each. So do its temporary files, up to 1 GiB together.
 
 If NODE cannot continue the job, it runs on here, and the command lists the reasons. The job's parent
 sees it killed. A directory in ~/` + rehomedDir + ` on NODE gets what the job writes to its terminal,
