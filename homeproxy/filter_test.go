@@ -226,7 +226,7 @@ func TestClassByArgument(t *testing.T) {
 		{324, [6]uint64{1}, ComeHome},
 		{157, [6]uint64{0x53564d41, 0}, Guest},
 		{157, [6]uint64{0x53564d41, 1}, ComeHome},
-		{157, [6]uint64{15}, Both},
+		{157, [6]uint64{15}, Home},
 		{157, [6]uint64{22}, ComeHome},
 		{38, [6]uint64{0}, Home},
 		{38, [6]uint64{2}, Guest},

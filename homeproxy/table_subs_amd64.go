@@ -202,8 +202,8 @@ func prctlRow() Row {
 			list([]Arg{wrN("auxv", 2, 1).over(4096, einval).when(RetBytes), val("size"), val("arg4"), val("arg5")}, Sub{Sel: 0x41555856, Name: "PR_GET_AUXV"}),
 			same(Guest, 40, "PR_GET_TID_ADDRESS", "kept by the guest's kernel"),
 		).looks()
-	r.Subs = append(r.Subs, Sub{Sel: 15, Name: "PR_SET_NAME", Class: Both, Args: []Arg{name("name", 16, 0).capped(16)},
-		Note: "set at home and on the host"})
+	r.Subs = append(r.Subs, Sub{Sel: 15, Name: "PR_SET_NAME", Class: Home, Args: []Arg{name("name", 16, 0).capped(16)},
+		Note: "the host does not show the name"})
 	for i := range r.Subs { // only the four options below can change the process's privileges
 		switch s := &r.Subs[i]; s.Name {
 		case "PR_SET_KEEPCAPS", "PR_CAPBSET_DROP", "PR_SET_SECUREBITS", "PR_CAP_AMBIENT":

@@ -92,6 +92,19 @@ func (l Layout) Arguments() mem.Range {
 	return mem.Range{Start: mem.Addr(l.ArgStart).Page(), End: mem.Addr(l.EnvEnd).PageUp()}
 }
 
+// Hidden returns the layout for a guest. Its range of arguments is empty, because every user of the host can
+// read /proc/PID/cmdline. The arguments must end where the environment begins, as after execve.
+func (l Layout) Hidden() Layout {
+	l.ArgEnd = l.ArgStart
+	return l
+}
+
+// Revealed undoes Hidden.
+func (l Layout) Revealed() Layout {
+	l.ArgEnd = l.EnvStart
+	return l
+}
+
 // Area is one memory mapping of a process, like a line of /proc/PID/maps.
 type Area struct {
 	mem.Range

@@ -25,6 +25,9 @@ func OpenGuest(pid int, code *stub.Code) (*Process, error) {
 	return p, err
 }
 
+// IsGuest reports whether OpenGuest has returned p.
+func (p *Process) IsGuest() bool { return p.guest }
+
 // ErrFilter says that the filters of a process cannot be read or evaluated.
 var ErrFilter = errors.New("cannot judge calls by its seccomp filter")
 

@@ -81,7 +81,7 @@ func Capture(p *tracer.Process, tidOf func(int) id.HomePID, restarted func(tid i
 	l := known.layout
 	m.Areas, m.Guards, m.VDSO = slices.Clone(l.Areas), slices.Clone(l.Guards), l.VVar
 	m.PID = tidOf(p.PID)
-	if err := describe(p.FS, p.PID, &m); err != nil {
+	if err := describe(p.FS, p.PID, p.IsGuest(), &m); err != nil {
 		return m, err
 	}
 	who := &known.who
@@ -144,8 +144,9 @@ func Sleeping(pid int, tids []int) map[int]uint64 {
 	return out
 }
 
-// describe fills in the fields of m that can be read from /proc.
-func describe(fs procfs.FS, pid int, m *image.Process) error {
+// describe fills in the fields of m that can be read from /proc. A guest's kernel does not have
+// the names of its threads: the shadow keeps them.
+func describe(fs procfs.FS, pid int, isGuest bool, m *image.Process) error {
 	s, err := fs.Stat(pid)
 	if err != nil {
 		return fmt.Errorf("%w (%v)", tracer.ErrGone, err)
@@ -155,6 +156,9 @@ func describe(fs procfs.FS, pid int, m *image.Process) error {
 	m.CPUTime = uint64(s.CPU())
 	m.Comm = s.Comm
 	cmd, _ := fs.Read(pid, "cmdline") // empty if the process has ended
+	if isGuest {
+		m.Layout, cmd = m.Layout.Revealed(), fs.GuestCmdline(pid)
+	}
 	m.Command = strings.TrimSpace(strings.ReplaceAll(string(cmd[:min(len(cmd), 4096)]), "\x00", " "))
 	if limits, err := fs.Limits(pid); err == nil {
 		for i, l := range limits {

@@ -19,7 +19,7 @@ import (
 func TestDescribe(t *testing.T) {
 	who := identityOf(os.Getpid())
 	var m image.Process
-	if err := describe(procfs.Default, os.Getpid(), &m); err != nil {
+	if err := describe(procfs.Default, os.Getpid(), false, &m); err != nil {
 		t.Fatal(err)
 	}
 	exe, err := os.Executable()

@@ -6,6 +6,7 @@ package thaw
 import (
 	"encoding/binary"
 	"fmt"
+	"syscall"
 
 	"mosix/internal/abi"
 	"mosix/internal/image"
@@ -43,9 +44,12 @@ func restoreProcess(l *tracer.Thread, m *image.Process, as role) error {
 		}
 	}
 	at, b := scratchAt(l.Proc, 0)
-	w := b
-	for i, v := range []uint64{m.Layout.StartCode, m.Layout.EndCode, m.Layout.StartData, m.Layout.EndData, m.Layout.StartBrk, m.Layout.Brk,
-		m.Layout.StartStack, m.Layout.ArgStart, m.Layout.ArgEnd, m.Layout.EnvStart, m.Layout.EnvEnd} {
+	w, layout := b, m.Layout
+	if as == asGuest {
+		layout = layout.Hidden()
+	}
+	for i, v := range []uint64{layout.StartCode, layout.EndCode, layout.StartData, layout.EndData, layout.StartBrk, layout.Brk,
+		layout.StartStack, layout.ArgStart, layout.ArgEnd, layout.EnvStart, layout.EnvEnd} {
 		putU64(w[8*i:], v)
 	}
 	const auxOff, actOff = 256, 4096
@@ -123,6 +127,9 @@ func exitCalls(th *image.Thread) (calls []stub.Call) {
 	return append(calls, tracer.NewCall(abi.SysSetTidAddress, th.ClearTID))
 }
 
+// guestName is what the host's ps shows for each thread of a guest. Its own name may tell what it works on.
+const guestName = "mosix-guest"
+
 // restoreThread restores the registers of a stopped thread, and its robust list, clear_child_tid,
 // rseq area and alternate signal stack. A new thread also gets its timer slack and its name. It then
 // makes the calls last.
@@ -155,13 +162,20 @@ func restoreThread(t *tracer.Thread, th *image.Thread, as role, last ...stub.Cal
 		if th.Slack > 0 {
 			calls = append(calls, tracer.NewCall(abi.SysPrctl, abi.PrSetTimerSlack, th.Slack))
 		}
-		copy(b[64:], append([]byte(th.Comm), 0))
+		name := th.Comm
+		if as == asGuest {
+			name = guestName
+		}
+		copy(b[64:], append([]byte(name), 0))
 		calls = append(calls, tracer.NewCall(abi.SysPrctl, abi.PrSetName, at+64))
 	}
 	if as == asGuest && t.Proc.Region.Lacking().Host&stub.OtherFaults != 0 && kern.TrapsCPUID() {
 		calls = append(calls, tracer.NewCall(abi.SysArchPrctl, abi.ArchSetCPUID, 0))
 	}
 	calls = append(calls, last...)
+	if as == asGuest { // after a change of IDs, fs.suid_dumpable decides. A core handler ignores RLIMIT_CORE
+		calls = append(calls, tracer.NewCall(abi.SysPrctl, syscall.PR_SET_DUMPABLE, 0))
+	}
 	out, err := t.Batch(calls)
 	if err != nil {
 		return fmt.Errorf("restore the kernel state of thread %d: %w", th.TID, err)

@@ -119,7 +119,7 @@ func (s *scene) limits() error {
 		s.host.PowerOff, s.isHome, s.host.PowerOnWithTwoCPUs, s.leave,
 		do(s.host, "systemctl daemon-reload; systemd-run --wait -p CPUQuota=50% -p MemoryMax=64M true"),
 		prints(s.host, in+"cat cpu.max memory.high cpu.weight.nice", `^20000 20000\n16777216\n1[89]$`),
-		prints(s.host, in+"cat */cgroup.procs | xargs ps -o comm=", `(?m)^work-chain$`),
+		prints(s.host, in+"cat */cgroup.procs | xargs ps -o comm=", `(?m)^mosix-guest$`),
 		do(s.host, "echo 1 >"+second), s.counts(in+"sed -n 's/^nr_throttled //p' cpu.stat", "USR1"), s.isAway, do(s.host, "echo 0 >"+second),
 		s.counts(in+"sed -n 's/^high //p' memory.events", "USR2"), s.cameHome(api.CauseOwner),
 		prints(s.host, in+"grep '^oom_kill ' memory.events", `^oom_kill 0$`),
@@ -203,7 +203,7 @@ func (s *scene) powerCut() error {
 }
 
 // guests is a script that prints the jobs that are alive on a host.
-const guests = "ps -o stat=,pid= -C work-chain | sed /^Z/d"
+const guests = "ps -o stat=,pid= -C mosix-guest | sed /^Z/d"
 
 // awaits is like prints, but repeats the script until its output matches.
 func awaits(n *vm.Node, script, want string) func() error {

@@ -43,9 +43,9 @@ func TestFirstDays(t *testing.T) {
 	n2.await("mosixctl doctor", `PROBLEM +The agent cannot set up the control group for guests`)
 
 	n1.await("mosixctl migrate "+n1.sleeper("guest")+" n2", `moved from`)
-	n2.expect(`cat /run/userdb/$(ps -C guest -o uid= | xargs).user`, 0, `"userName":"mosix-n1-[0-9a-f]{8}".*"locked":true`)
+	n2.expect(`cat /run/userdb/$(ps -C mosix-guest -o uid= | xargs).user`, 0, `"userName":"mosix-n1-[0-9a-f]{8}".*"locked":true`)
 	if _, lacks := n2.try("grep ^passwd:.*systemd /etc/nsswitch.conf"); lacks == 0 {
-		n2.expect("ps -C guest -o user:32=", 0, `^mosix-n1-`)
+		n2.expect("ps -C mosix-guest -o user:32=", 0, `^mosix-n1-`)
 	}
 
 	// A rule of routing refuses the connections at once, where a firewall would let them time out.

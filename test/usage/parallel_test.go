@@ -104,7 +104,7 @@ func TestPriorities(t *testing.T) {
 		runScript(t, c, cluster.Root, "renice %d %d", nice, pid)
 		got, want := "", fmt.Sprint(nice, " B idle")
 		if _, ok := wait.Until(30*time.Second, func() bool {
-			got, _ = c.Shell("n2", cluster.Root, `p=$(pgrep -f '^sh -c echo'); echo $(cut -d' ' -f19 /proc/$p/stat; ps -o cls= $p; ionice -p $p)`)
+			got, _ = c.Shell("n2", cluster.Root, `p=$(pgrep -x mosix-guest); echo $(cut -d' ' -f19 /proc/$p/stat; ps -o cls= $p; ionice -p $p)`)
 			return strings.TrimSpace(got) == want
 		}); !ok {
 			t.Fatalf("the guest has %q, want %q", got, want)

@@ -57,7 +57,7 @@ func TestHomeOnNFS(t *testing.T) {
 		mosixctl lab down; mosixctl lab up --nodes 2 --cpus 0.3
 		mosixctl lab agent n1 stop; echo 'max_freeze = "30s" # for an emulator' >>/run/mosix-lab/lab/n1/mosixd.toml; mosixctl lab agent n1 start
 		on /opt/nfs.sh conda_leaves`)
-	scene("conda without its host", `mosixctl lab exec -T --root n2 -- pkill -9 python; on /opt/nfs.sh conda_survives`)
+	scene("conda without its host", `mosixctl lab exec -T --root n2 -- pkill -9 -x mosix-guest; on /opt/nfs.sh conda_survives`)
 }
 
 func bootWithNFS(t *testing.T) *Node {
