@@ -160,6 +160,7 @@ const (
 	FlagPFNMap      = "pf" // pages without a struct page
 	FlagSealed      = "sl" // mseal: can be neither unmapped nor changed
 	FlagShadowStack = "ss"
+	FlagLocked      = "lo" // mlock
 )
 
 // Smap is an area with those fields of /proc/PID/smaps that a move needs.

@@ -38,8 +38,10 @@ type Status struct {
 	HasVM bool // the task has an address space; false for kernel threads and zombies
 	// HugetlbBytes is memory in huge pages of hugetlbfs.
 	VMPeakBytes, VMHWMBytes, VMRSSBytes, RSSFileBytes, RSSAnonBytes, VMSwapBytes, VMPTEBytes, HugetlbBytes uint64
-	VMLibBytes                                                                                             uint64 // the code of its libraries
-	CoreDumping                                                                                            bool
+
+	VMLockedBytes uint64
+	VMLibBytes    uint64 // the code of its libraries
+	CoreDumping   bool
 
 	SigPnd, ShdPnd uint64 // pending signals of the thread and of the process; bit n-1 is signal n
 	SigBlk         uint64
@@ -118,6 +120,8 @@ func ParseStatus(b []byte) (Status, error) {
 			st.VMSwapBytes = s.kb()
 		case "Seccomp_filters":
 			st.Filters = int(s.uint())
+		case "VmLck":
+			st.VMLockedBytes = s.kb()
 		case "VmRSS":
 			st.VMRSSBytes = s.kb()
 		case "VmPTE":

@@ -52,7 +52,9 @@ type Facts struct {
 	IsAgent  bool
 	Confined bool // see Confined
 	Thorough bool
-	Unread   []string // files that could not be read, and why
+	// LocksSecrets says that it has locked memory, other than an unused pool of libgcrypt.
+	LocksSecrets bool
+	Unread       []string // files that could not be read, and why
 }
 
 // User returns the UID of the process's owner.

@@ -73,6 +73,7 @@ func Gather(fs procfs.FS, pid int, o Options) (Facts, error) {
 			g.space(o.Thorough)
 			f.Copied = f.Copied || isCopied(pid)
 			g.sharers()
+			g.locks()
 		}
 	}
 

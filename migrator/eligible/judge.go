@@ -96,6 +96,7 @@ func Judge(f Facts, asker Asker, t *Target) image.Refusals {
 	if !traceable {
 		return r.done()
 	}
+	judgeSecrets(r, &f)
 	judgePlace(r, &f)
 	judgeBounds(r, &f, t)
 	judgeRings(r, &f)

@@ -51,7 +51,9 @@ func Recheck(pid int, asker Asker) (image.Refusals, error) {
 	for _, child := range g.fs.AllChildren(pid) {
 		g.sameSpace(child)
 	}
+	g.locks()
 	judgeRights(r, f, asker)
+	judgeSecrets(r, f)
 	judgePolicies(r, f)
 	judgePlace(r, f)
 	judgeRings(r, f)

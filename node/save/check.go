@@ -33,7 +33,7 @@ var tooMany = image.Refusal{What: Size, Why: fmt.Sprintf("It has more than %d pr
 // onlyForMoves lists the refusals of eligible.Judge that do not prevent a checkpoint, or that this package
 // judges itself.
 var onlyForMoves = []string{eligible.SharedMemory, eligible.AliasedMemory, eligible.SharedSpace, eligible.CgroupLimit,
-	eligible.PIDNamespace, eligible.TimeNamespace, eligible.Ended, eligible.BoundMemory}
+	eligible.PIDNamespace, eligible.TimeNamespace, eligible.Ended, eligible.BoundMemory, eligible.Secrets, eligible.Arguments}
 
 // Check returns all reasons why the job of process pid cannot be saved. It does not touch the job.
 func Check(o Options, pid int) (image.Refusals, error) {

@@ -63,8 +63,8 @@ for _ in range(4): threading.Thread(target=spin, daemon=True).start()`,
 		"membarrier": {`libc.syscall(324, 16, 0, 0)`, `print(libc.syscall(324, 8, 0, 0) == 0 and libc.syscall(324, 32, 0, 0) == -1)`},
 		"a stack beyond its limit": {`import resource; hard = resource.getrlimit(3)[1]; low = ctypes.c_size_t.in_dll(libc, "__libc_stack_end").value - 4 * N`,
 			`ctypes.memset(low, 0, 1); resource.setrlimit(3, (N, hard)); os.fork() or os._exit(0); print(ctypes.string_at(low, 1) == bytes(1))`},
-		"mremap of locked memory": {`libc.mremap.restype, N = ctypes.c_long, 4096; p, q = libc.mmap(None, N, 3, 0x22, -1, None), libc.mmap(None, 4 * N, 0, 0x22, -1, None)
-ctypes.memset(p, 65, N); libc.mremap(p, N, N, 3, q); assert libc.mlock(q, N) == 0`,
+		"mremap of locked memory": {`libc.mremap.restype, N = ctypes.c_long, 16384; p, q = libc.mmap(None, N, 3, 0x22, -1, None), libc.mmap(None, 4 * N, 0, 0x22, -1, None)
+ctypes.memmove(p, (N - 8).to_bytes(4, "little"), 4); libc.mremap(p, N, N, 3, q); assert libc.mlock(q, N) == 0 # only libgcrypt's unused pool moves`,
 			`libc.munmap(Address(q.value + N), N); libc.mremap(q, N, 2 * N, 0); os.fork() or os._exit(0); print(libc.mremap(q, 2 * N, 3 * N, 1) != -1)`},
 		"statm byte by byte": {``, `libc.mmap(None, ctypes.c_size_t(1 << 36), 0, 0x4022, -1, None); fd = os.open("/proc/self/statm", 0)
 print(b"".join(iter(lambda: os.read(fd, 1), b"")).endswith(b" 0\n"))`},

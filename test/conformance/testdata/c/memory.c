@@ -522,17 +522,18 @@ static long kilobytes(const char *path, const char *key)
 
 CASE(mlock_is_counted)
 {
-	char *p = anonymous(3 * PAGE, PROT_READ | PROT_WRITE);
+	char *p = anonymous(5 * PAGE, PROT_READ | PROT_WRITE);
+	*(unsigned *)p = 4 * PAGE - 8; /* an unused pool of libgcrypt: other locked memory keeps a process at home */
 	EQ(kilobytes("/proc/self/status", "VmLck:"), 0);
-	OK(mlock(p, 2 * PAGE));
+	OK(mlock(p, 4 * PAGE));
 	nap(wait_ms() / 2);
-	EQ(kilobytes("/proc/self/status", "VmLck:"), 8);
+	EQ(kilobytes("/proc/self/status", "VmLck:"), 16);
 	unsigned char v[3];
 	OK(mincore(p, 2 * PAGE, v));
 	EQ((v[0] & 1) + (v[1] & 1), 2);
-	OK(munlock(p, 2 * PAGE));
+	OK(munlock(p, 4 * PAGE));
 	EQ(kilobytes("/proc/self/status", "VmLck:"), 0);
-	OK(munmap(p, 3 * PAGE));
+	OK(munmap(p, 5 * PAGE));
 	ERR(mlock(p, PAGE), ENOMEM);
 }
 

@@ -229,7 +229,6 @@ static void make(int part)
 		CHECK(mprotect(shared + 8 * PAGE, 2 * PAGE, PROT_READ) == 0);
 		fill(mem + PAGE, 2, 71);
 		fill(sysv, 2, 72);
-		fill(locked, 3, 73);
 		break;
 	}
 }
@@ -277,9 +276,9 @@ static void look(void)
 	holds("memory with a descriptor's past", mem + PAGE, 2, 71);
 	holds("a segment", sysv, 2, 72);
 	errno = 0;
-	CHECK(madvise(locked, 8 * PAGE, MADV_DONTNEED) == -1 && errno == EINVAL);
-	holds("locked memory", locked, 3, 73);
-	zeros("the rest of that", locked + 3 * PAGE, 5);
+	CHECK(madvise(locked, 4 * PAGE, MADV_DONTNEED) == -1 && errno == EINVAL);
+	CHECK(*(unsigned *)locked == 4 * PAGE - 8);
+	zeros("locked memory", locked + PAGE, 3);
 	CHECK(mprotect(shared + 8 * PAGE, 2 * PAGE, PROT_READ | PROT_WRITE) == 0);
 	errno = 0;
 }
@@ -299,8 +298,9 @@ int main(int argc, char **argv)
 	int id = shmget(IPC_PRIVATE, 4 * PAGE, IPC_CREAT | 0600);
 	sysv = shmat(id, NULL, 0);
 	shmctl(id, IPC_RMID, NULL);
-	locked = map(NULL, 8, PROT_READ | PROT_WRITE, 0);
-	CHECK(mlock(locked, 8 * PAGE) == 0);
+	locked = map(NULL, 4, PROT_READ | PROT_WRITE, 0);
+	*(unsigned *)locked = 4 * PAGE - 8; /* an unused pool of libgcrypt: other locked memory keeps a process at home */
+	CHECK(mlock(locked, 4 * PAGE) == 0);
 	CHECK(fd >= 0 && shared != MAP_FAILED && mem != MAP_FAILED && sysv != (void *)-1);
 	while (work_more()) {
 		CHECK(munmap(BASE, 64UL << 20) == 0);

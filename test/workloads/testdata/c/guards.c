@@ -65,7 +65,6 @@ int main(int argc, char **argv)
 	if (!native)
 		CHECK(mprotect(stack, 2 * PAGE, PROT_NONE) == 0);
 	memset(stack + 2 * PAGE, 7, (PAGES - 2) * PAGE);
-	CHECK(mlock2(stack, PAGES * PAGE, MLOCK_ONFAULT) == 0); /* later guards stay in locked memory */
 	while (work_more()) {
 		long sum = 0;
 		for (int i = 0; i < 50; i++) {
