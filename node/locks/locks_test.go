@@ -162,7 +162,6 @@ func TestNextAgent(t *testing.T) {
 	for what, change := range map[string][2]string{
 		"a reboot":     {`"boot_id":"`, `"boot_id":"0`},
 		"a reused PID": {`"start":`, `"start":1`},
-		"damage":       {`}`, ``},
 	} {
 		must(t, os.WriteFile(path, bytes.ReplaceAll(saved, []byte(change[0]), []byte(change[1])), 0o600))
 		t.Run(what, func(t *testing.T) { expect(t, open(t, dir), Order{}, all) })
@@ -172,6 +171,18 @@ func TestNextAgent(t *testing.T) {
 	s.end()
 	delete(all, "script")
 	expect(t, open(t, dir), want, all)
+}
+
+func TestDamagedFileLocksAll(t *testing.T) {
+	dir, s := t.TempDir(), startScript(t)
+	must(t, os.WriteFile(filepath.Join(dir, File), []byte("{"), 0o600))
+	table := open(t, dir)
+	all := map[string]id.Process{"script": s.Process, "later child": s.start(child)}
+	first := lockedInit()[1].LockedBy
+	expect(t, table, Order{LockedBy: first}, all)
+	first.Home = s.Home
+	must(t, table.Unlock(first))
+	expect(t, table, Order{}, all)
 }
 
 func TestLockThatCannotBeSaved(t *testing.T) {
