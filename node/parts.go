@@ -53,7 +53,7 @@ func (n *Node) connect(source Source) {
 	n.census = census{base: n.base, cluster: &n.cluster, targets: &n.targets, balance: &n.balance}
 	n.recorder = recorder{base: n.base, home: n.home, past: n.past, cluster: &n.cluster, balance: &n.balance}
 	n.reloader = reloader{base: n.base, host: n.host, indices: &n.indices, presence: &n.presence,
-		balance: &n.balance, source: source}
+		balance: &n.balance, permits: &n.permits, evacuator: &n.evacuator, source: source}
 	n.jobCommands = jobCommands{base: n.base, home: n.home, code: n.code, groups: n.groups, past: n.past,
 		presence: &n.presence, cluster: &n.cluster, permits: &n.permits}
 	n.commands = commands{base: n.base, home: n.home, host: n.host, server: n.server, locks: n.locks,

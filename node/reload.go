@@ -9,7 +9,9 @@ import (
 	"sync"
 
 	"mosix/balancer"
+	"mosix/balancer/leave"
 	"mosix/internal/config"
+	"mosix/internal/id"
 	"mosix/node/api"
 	"mosix/node/host"
 )
@@ -24,10 +26,12 @@ type Source struct {
 // reloader applies a changed configuration.
 type reloader struct {
 	*base
-	host     *host.Host
-	indices  *indices
-	presence *presence
-	balance  *balance
+	host      *host.Host
+	indices   *indices
+	presence  *presence
+	balance   *balance
+	permits   *permits
+	evacuator *evacuator
 
 	source Source
 	mu     sync.Mutex // held during a reload
@@ -77,7 +81,25 @@ func (rl *reloader) reloadLocked() (applied, waiting []string, err error) {
 	rl.balance.reload(policy)
 	poke(rl.presence.changed)
 	poke(rl.indices.changed)
+	rl.spawn(func() { rl.recallAfter(*old, conf) })
 	return applied, waiting, nil
+}
+
+// recallAfter brings the processes home that a stricter value of move or protect would not have let go as they are.
+func (rl *reloader) recallAfter(old, conf config.Config) {
+	needsOffer := old.Move != config.MoveOffered && conf.Move == config.MoveOffered
+	needsCopy := old.Protect == config.ProtectOff && conf.Protect != config.ProtectOff
+	if !needsOffer && !needsCopy {
+		return
+	}
+	_, left := rl.evacuator.bringSelected(rl.ctx, api.CauseCommand, func(p id.Process) bool {
+		s, _ := rl.permits.home.State(p)
+		lacksCopy := s.Copy.At.IsZero() && rl.permits.protectOf(p) != config.ProtectOff
+		return needsCopy && lacksCopy || needsOffer && rl.permits.recheck(p, leave.Out).ByLockOrRule()
+	})
+	for _, x := range left {
+		rl.log.Warn("cannot bring a process home for the new configuration", "pid", x.PID, "why", x.Why)
+	}
 }
 
 // configState compares the files with the configuration in force. Every user may see the result.

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"mosix/internal/config"
+	"mosix/internal/id"
 	"mosix/node/api"
 	"mosix/node/control"
 	"mosix/node/home"
@@ -27,12 +28,17 @@ func (pm *permits) watchAwayUsers() {
 
 // bringOfUser brings the selected processes of a user home, also those that are still leaving.
 func (ev *evacuator) bringOfUser(ctx context.Context, uid uint32, selected rules.Selection) (moved int, left []api.Left) {
+	return ev.bringSelected(ctx, api.CauseUser, func(p id.Process) bool { return rules.UserOf(p) == uid && selected(p) })
+}
+
+// bringSelected is like bringOfUser, for the processes of all users.
+func (ev *evacuator) bringSelected(ctx context.Context, cause string, selected rules.Selection) (moved int, left []api.Left) {
 	ctx, cancel := ev.flow.patient(ctx, time.Minute, looksFlow, nil)
 	defer cancel()
 	list := func() (away []home.State, more bool) {
 		for _, s := range ev.home.All() {
 			switch moving := s.Moving || s.Target != ""; {
-			case !moving && s.Where == "" || rules.UserOf(s.Process) != uid || !selected(s.Process):
+			case !moving && s.Where == "" || !selected(s.Process):
 			case moving:
 				more = true
 			default:
@@ -41,7 +47,7 @@ func (ev *evacuator) bringOfUser(ctx context.Context, uid uint32, selected rules
 		}
 		return away, more
 	}
-	return trips(ctx, tripsAtOnce, list, ownName, ev.recall(api.CauseUser))
+	return trips(ctx, tripsAtOnce, list, ownName, ev.recall(cause))
 }
 
 // UserRules implements control.Users.

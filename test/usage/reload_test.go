@@ -44,10 +44,13 @@ func TestReload(t *testing.T) {
 
 	set("tags = ['gpu']\nindices = 'echo licences 3'")
 	n2.root().expect(reload+" --json", 0, `^{"applied":\["trust","guests","move","protect","log_level"\],"restart":\[\]}$`)
+	n2.await("mosixctl explain "+own, `\(home\), 2 moves`) // it had no copy
 	n1.await(`mosixctl run --select 'tag("gpu") && licences == 3' -- true && echo found`, `(?m)^found$`)
 
-	set("policy = 'none'")
+	n2.await("mosixctl migrate "+own+" n3", `moved from`)
+	set("policy = 'none'\nmove = 'offered'")
 	n2.root().run(reload)
+	n2.await("mosixctl explain "+own, `\(home\), 4 moves`) // it was not offered
 	n2.expect("mosixctl why-not --json "+own, 0, `"policy":"none"`)
 
 	set("guest_hours = 'Feb'")
