@@ -25,7 +25,7 @@ func TestCopiesAndTakeoversAreShown(t *testing.T) {
 	b := u.browser()
 	b.open(pageURL)
 	b.await(`$("#safety .verdict").textContent + $$("#jobs .row")`+lastCell, `^Your job is safegood:copy [\d.]+ s old$`)
-	u.on("n2").root().run("kill -KILL $(pgrep -x zebra)")
+	u.on("n2").root().run("pkill -KILL -x mosix-guest")
 	u.await("mosixctl moves", `n2 +n1 +takeover +moved .* repeats \S+ of work`)
 	u.expect("mosixctl events", 0, `takeover +`+pid+`@n1 .* repeats [\d.]+ s`)
 	b.await(`$("#moves button").textContent`, `takeoverrepeats [\d.]+ s$`)
