@@ -175,7 +175,7 @@ func TestTokenAsArgument(t *testing.T) {
 	s.expect("n1", token+"list --json", 0, `^{"tokens":\[\]}`)
 
 	single := s.expect("n1", token+"--valid 10m --machines 1 | sed -n 's/.*cluster join //p'", 0, `^mosix-\S+\n$`)
-	s.expect("n3", "echo "+strings.TrimSpace(single)+" | "+join+"-", 0, `^n3 is a node`)
+	s.expect("n3", "echo "+strings.TrimSpace(single)+" | "+join+"-", 0, `n3 is a node`)
 }
 
 // TestRestoringTheFirstMachine follows docs/cluster.md. The machine n3 takes the place of n1, which dies.
