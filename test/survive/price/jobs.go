@@ -95,7 +95,7 @@ func build(ctx context.Context) (string, bool, error) {
 }
 
 // linkUse measures how much of home's gigabit link the copies of twenty guests take. Each rewrites its
-// 100 MiB every few seconds, and logs to a file. They may use 55 %.
+// 100 MiB every few seconds, and has no output that would force a copy. They may use 55 %.
 func linkUse(ctx context.Context) (figures string, met bool, err error) {
 	const guests = 20
 	s, err := survive.Up(lab.Options{Name: "price", Nodes: 3, Link: "gige"})
@@ -107,7 +107,7 @@ func linkUse(ctx context.Context) (figures string, met bool, err error) {
 		return "", false, err
 	}
 	// The jobs keep their memory empty until all have moved, or the moves would take most of the time.
-	line := fmt.Sprintf(`for i in $(seq %d); do mkdir $i; (cd $i; exec ${PATH%%%%:*}/%s/rewriter log 100 >log 2>&1) & done
+	line := fmt.Sprintf(`for i in $(seq %d); do mkdir $i; (cd $i; exec ${PATH%%%%:*}/%s/rewriter log 100 >/dev/null 2>&1) & done
 		for i in $(seq %[1]d); do until test -s $i/pid; do sleep 0.1; done; mosixctl migrate $(cat $i/pid) n$((2 + i %% 2)); done
 		for i in $(seq %[1]d); do touch $i/go; done`, guests, survive.Folder)
 	if out, err := s.CommandContext(ctx, "n1", cluster.User1, "sh", "-ec", line).CombinedOutput(); err != nil {

@@ -11,7 +11,7 @@ import (
 )
 
 // A unit of work has the size of the pipe that it is written to. So the feeder can write the next
-// unit only after the program has read the previous unit. A guest waits for a copy whenever it has emptied
+// unit only after the program has read the previous unit. A guest waits for a copy before each read of
 // its pipe, so a unit is worth many copies: a page has 16 lines, and each takes about 10 ms.
 const (
 	demoUnit = 64 << 10     // size of a unit that is a part of the corpus
