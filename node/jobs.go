@@ -70,7 +70,7 @@ func (v *visit) end() {
 
 func (v *visit) saveOptions() save.Options {
 	jc := v.jc
-	return save.Options{Node: jc.name, Code: jc.code, Log: jc.log, Groups: jc.groups, Asker: rightsOf(v.asker, true), Client: int(v.asker.PID),
+	return save.Options{Node: jc.name, Code: jc.code, Log: jc.log, Groups: jc.groups, Reach: jc.reach(), Asker: rightsOf(v.asker, true), Client: int(v.asker.PID),
 		Keep: v.keep, Used: jc.home.AddUsage, IsAway: func(p id.Process) bool {
 			s, _ := jc.home.State(p)
 			return s.Where != ""

@@ -4,6 +4,7 @@ package config
 
 import (
 	"cmp"
+	"errors"
 	"fmt"
 	"log/slog"
 	"math/big"
@@ -102,6 +103,8 @@ type Config struct {
 	CopyEvery     Duration `toml:"copy_every"`     // time between two copies of a guest here; 0: the budgets decide
 	LogLevel      string   `toml:"log_level"`      // debug, info, warn or error
 	FaultsFile    string   `toml:"faults_file"`    // file that arms fault points, for tests
+
+	MixedProcessors bool `toml:"mixed_processors"` // processes of this node also move to processors that can compute other results
 
 	// LeaveParents says that the parents of a process that leaves get no page of counts.
 	LeaveParents bool `toml:"leave_parents"`
@@ -222,6 +225,8 @@ func (c Config) Check() error {
 		return fmt.Errorf("page = %q: want a loopback address with a port, such as 127.0.0.1:7953, or \"\" for none; other machines reach the page by ssh -L", c.Page)
 	case !slices.Contains([]string{TrustAdmitters, TrustAll, TrustNone}, c.Trust):
 		return fmt.Errorf("trust = %q: want admitters, all or none", c.Trust)
+	case c.SameProcessor && c.MixedProcessors:
+		return errors.New("same_processor = true, mixed_processors = true: want at most one of them")
 	case c.GuestNice < 0 || c.GuestNice > 19:
 		return fmt.Errorf("guest_nice = %d: want 0 to 19", c.GuestNice)
 	case slices.ContainsFunc(c.Shared, func(dir string) bool { return !filepath.IsAbs(dir) || filepath.Clean(dir) == "/" }):

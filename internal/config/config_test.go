@@ -104,8 +104,12 @@ cpus = 1
 		t.Errorf("got  %+v, %v\nwant %+v", got, err, want)
 	}
 	// Fails when somebody adds a key: it must be added to this test too.
-	if v := reflect.ValueOf(want); v.NumField() != 41 {
-		t.Errorf("the configuration has %d keys, the test reads 41", v.NumField())
+	if v := reflect.ValueOf(want); v.NumField() != 42 {
+		t.Errorf("the configuration has %d keys, the test reads 42", v.NumField())
+	}
+	mixed, err := Load(write(t, "mixed_processors = true"), true) // it excludes same_processor
+	if err != nil || !mixed.MixedProcessors {
+		t.Errorf("mixed_processors is read as %t, %v", mixed.MixedProcessors, err)
 	}
 	if got.ControlSocket() != "/run/n1/control.sock" {
 		t.Errorf("the control socket is %s", got.ControlSocket())
@@ -124,6 +128,7 @@ func TestRefused(t *testing.T) {
 		{"[balancer]\npolicy = \"mosix\"", `"balancer`},
 		{`name = "\t"`, `name = "\t"`},
 		{`page = ":7953"`, `want a loopback address`},
+		{"same_processor = true\nmixed_processors = true", `at most one`},
 		{`guest_nice = -1`, `want 0 to 19`},
 		{`shared = ["data"]`, `want absolute paths`},
 		{`trust = "n1"`, `trust = "n1"`},

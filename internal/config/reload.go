@@ -8,7 +8,7 @@ import (
 // reloadable lists the keys that a running agent can apply. The agent reads them with base.current
 // at each use, or Node.Reload passes them on. Every other key needs a restart.
 var reloadable = []string{"policy", "move", "protect", "trust", "tags", "indices", "index_every", "rules", "owner", "owner_idle",
-	"guest_hours", "keep_awake", "same_processor", "guests", "move_container_root", "log_level"}
+	"guest_hours", "keep_awake", "same_processor", "mixed_processors", "guests", "move_container_root", "log_level"}
 
 // Reloadable reports whether a running agent can apply a change of key.
 func Reloadable(key string) bool { return slices.Contains(reloadable, key) }

@@ -30,8 +30,9 @@ type Job struct {
 	ByRoot      bool    `json:"by_root,omitempty"` // root has asked for the checkpoint
 
 	CPU       eligible.CPU `json:"cpu"`
-	Kernel    string       `json:"kernel"`       // build ID of the vDSO
-	Monotonic int64        `json:"monotonic_ns"` // the clocks as the job saw them
+	AnyVendor bool         `json:"any_vendor,omitempty"` // run --portable or mixed_processors has allowed other last bits
+	Kernel    string       `json:"kernel"`               // build ID of the vDSO
+	Monotonic int64        `json:"monotonic_ns"`         // the clocks as the job saw them
 	Boottime  int64        `json:"boottime_ns"`
 
 	Processes []Process `json:"processes"` // each comes after its parent

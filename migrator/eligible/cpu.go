@@ -1,6 +1,7 @@
 package eligible
 
 import (
+	"encoding/binary"
 	"fmt"
 	"os"
 	"slices"
@@ -15,25 +16,22 @@ import (
 func cpuid(leaf, sub uint32) (eax, ebx, ecx, edx uint32)
 func xgetbv() (eax, edx uint32)
 
-// CPU describes the features of a processor that a program can detect and then rely on. It is sent
-// between nodes, so fields may only be added.
+// CPU describes the features of a processor that a program can detect and then rely on. Checkpoints store
+// it, so a field never changes its meaning.
 type CPU struct {
-	Model string   `json:"model"` // brand string, only for display
-	Words []uint32 `json:"words"` // registers of CPUID, in the order of cpuWords
-	XCR0  uint64   `json:"xcr0"`  // register sets that the kernel saves
+	// Vendor and Signature are missing in checkpoints of release 0.5 and earlier.
+	Vendor    string   `json:"vendor,omitempty"`    // such as GenuineIntel
+	Signature uint32   `json:"signature,omitempty"` // family and model, which a hypervisor's brand string may hide
+	Model     string   `json:"model"`               // brand string
+	Words     []uint32 `json:"words"`               // registers of CPUID, in the order of cpuWords
+	XCR0      uint64   `json:"xcr0"`                // register sets that the kernel saves
 	// XSave has the position of each register set of XCR0 in an XSAVE area, indexed by its bit
 	// number. The first two sets (x87 and SSE) have fixed positions.
-	XSave  []xsave.Place `json:"xsave"`
-	HWCap2 uint64        `json:"hwcap2"`
-	AVX10  uint8         `json:"avx10"` // AVX10 version; 0 if the processor lacks AVX10
-	// Recalls means that the node's agent has two abilities that older agents, such as those of
-	// commit 61fddbf, lack. It sends a process home for an instruction that the host lacks. It also
-	// moves registers between processors that store PKRU at different XSAVE offsets.
-	Recalls bool `json:"recalls,omitempty"`
-	// Adapts means that the agent follows decision 0047, which those of commit 0235e809 do not.
-	Adapts     bool      `json:"adapts,omitempty"`
-	TrapsCPUID bool      `json:"traps_cpuid,omitempty"`
-	Leaf0      [4]uint32 `json:"-"`
+	XSave      []xsave.Place `json:"xsave"`
+	HWCap2     uint64        `json:"hwcap2"`
+	AVX10      uint8         `json:"avx10"` // AVX10 version; 0 if the processor lacks AVX10
+	TrapsCPUID bool          `json:"traps_cpuid,omitempty"`
+	Leaf0      [4]uint32     `json:"-"`
 }
 
 // LocalCPU describes the processor of this machine.
@@ -52,8 +50,12 @@ var LocalCPU = sync.OnceValue(func() CPU {
 // describe builds the description of a processor. ask executes CPUID, and xcr0 returns the register
 // sets that the kernel saves.
 func describe(ask func(leaf, sub uint32) (eax, ebx, ecx, edx uint32), xcr0 func() uint64) CPU {
-	c := CPU{Recalls: true, Adapts: true}
+	var c CPU
 	c.Leaf0[0], c.Leaf0[1], c.Leaf0[2], c.Leaf0[3] = ask(0, 0)
+	c.Vendor = textOf(c.Leaf0[ebx], c.Leaf0[edx], c.Leaf0[ecx])
+	const stepping = 0xf
+	signature, _, _, _ := ask(1, 0)
+	c.Signature = signature &^ stepping
 	maxBasic := c.Leaf0[0]
 	maxExt, _, _, _ := ask(0x80000000, 0)
 	max7, _, _, _ := ask(7, 0)
@@ -90,16 +92,22 @@ func describe(ask func(leaf, sub uint32) (eax, ebx, ecx, edx uint32), xcr0 func(
 		c.AVX10 = uint8(b)
 	}
 	if has(0x80000004, 0) {
-		var b []byte
+		var brand string
 		for l := uint32(0x80000002); l <= 0x80000004; l++ {
-			r0, r1, r2, r3 := ask(l, 0)
-			for _, r := range []uint32{r0, r1, r2, r3} {
-				b = append(b, byte(r), byte(r>>8), byte(r>>16), byte(r>>24))
-			}
+			brand += textOf(ask(l, 0))
 		}
-		c.Model = strings.Join(strings.Fields(strings.TrimRight(string(b), "\x00")), " ")
+		c.Model = strings.Join(strings.Fields(strings.TrimRight(brand, "\x00")), " ")
 	}
 	return c
+}
+
+// textOf returns the letters that CPUID has put into registers.
+func textOf(registers ...uint32) string {
+	var text []byte
+	for _, r := range registers {
+		text = binary.LittleEndian.AppendUint32(text, r)
+	}
+	return string(text)
 }
 
 func (c *CPU) has(name string) bool { return slices.Contains(c.Features(), name) }
@@ -160,14 +168,9 @@ func (c CPU) drop(unwanted func(name string) bool) CPU {
 	return c
 }
 
-// compared returns the register sets that must match between two processors. The C library does not
+// compared has the register sets that must match between two processors. The C library does not
 // save PKRU during lazy binding, and processes that use protection keys do not move.
-func compared(need, have CPU) uint64 {
-	if need.Recalls && have.Recalls {
-		return ^uint64(xsave.PKRU)
-	}
-	return ^uint64(0)
-}
+const compared = ^uint64(xsave.PKRU)
 
 // Missing returns the names of the features that the source processor (need) has and the target
 // processor (have) lacks. It omits features that do not prevent a move: see cpuWord.unused and
@@ -176,17 +179,16 @@ func Missing(need, have CPU) []string {
 	var out []string
 	lacking(need, have, func(w *cpuWord, i, bit int) {
 		switch {
-		case w == nil: // the word comes from a newer agent, and is not in cpuWords
+		case w == nil: // the word comes from a checkpoint of a later release, and is not in cpuWords
 			out = append(out, fmt.Sprintf("feature word %d bit %d", i, bit))
-		case need.Recalls && w.unused[bit] != "", need.Recalls && have.Recalls && slices.Contains(w.faults, bit):
+		case w.unused[bit] != "", slices.Contains(w.faults, bit):
 		default:
 			out = append(out, w.name(bit))
 		}
 	})
-	sets := compared(need, have)
 	for i := range 64 {
 		bit := uint64(1) << i
-		if need.XCR0&sets&bit == 0 {
+		if need.XCR0&compared&bit == 0 {
 			continue
 		}
 		name := nameOf(xsaveNames, i, "register set")
@@ -212,13 +214,11 @@ func Missing(need, have CPU) []string {
 // the target processor (have). They do not prevent a move: the process comes home to execute them.
 func Faulting(need, have CPU) []string {
 	var out []string
-	if need.Recalls && have.Recalls {
-		lacking(need, have, func(w *cpuWord, _, bit int) {
-			if w != nil && slices.Contains(w.faults, bit) {
-				out = append(out, w.name(bit))
-			}
-		})
-	}
+	lacking(need, have, func(w *cpuWord, _, bit int) {
+		if w != nil && slices.Contains(w.faults, bit) {
+			out = append(out, w.name(bit))
+		}
+	})
 	return out
 }
 
@@ -249,7 +249,7 @@ func lacking(need, have CPU, f func(w *cpuWord, i, bit int)) {
 // them.
 func Wider(need, have CPU) (sets []string) {
 	for i := range 64 {
-		if have.XCR0&compared(need, have)&^(need.XCR0|xsave.Tiles)&(1<<i) != 0 {
+		if have.XCR0&compared&^(need.XCR0|xsave.Tiles)&(1<<i) != 0 {
 			sets = append(sets, nameOf(xsaveNames, i, "register set"))
 		}
 	}

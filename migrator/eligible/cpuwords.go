@@ -22,7 +22,7 @@ type cpuWord struct {
 	ignore    []int    // bits that are not sent
 	names     []string // entries of the form "bit:name"
 	// unused maps each bit that does not prevent a move to the reason why no Linux program depends
-	// on it. These bits are still sent, because older agents (commit 61fddbf) compare them.
+	// on it.
 	unused map[int]string
 	// faults lists the bits of instructions that only raise SIGILL on a processor that lacks them.
 	// A guest that reaches such an instruction comes home to execute it. The list omits
@@ -32,7 +32,7 @@ type cpuWord struct {
 	faults []int
 }
 
-// cpuWords is append-only: CPU.Words of another node has the same order.
+// cpuWords is append-only: CPU.Words of a checkpoint has the same order.
 var cpuWords = []cpuWord{
 	{leaf: 1, reg: ecx, ignore: []int{2, 3, 4, 5, 6, 7, 8, 10, 11, 14, 15, 16, 17, 18, 21, 24, 31}, names: []string{
 		"0:sse3", "1:pclmulqdq", "9:ssse3", "12:fma", "13:cx16", "19:sse4_1", "20:sse4_2", "22:movbe", "23:popcnt", "25:aes",

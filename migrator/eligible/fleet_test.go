@@ -62,19 +62,48 @@ func (d desk) sendsTo(host desk) bool {
 func TestFleet(t *testing.T) {
 	office := []desk{{alder, 617, true}, {alder, 700, true}, {alder, 606, false}, {coffee, 612, true}, {zen2, 601, false},
 		{zen3, 608, false}, {zen4, 700, true}, {zen4, 612, false}, {cascade, 514, true}, {cascade, 608, true}}
-	open, showing := 0, 0
-	for _, home := range office {
-		for _, host := range office {
-			f := &Facts{CPU: home.cpu()}
-			if home != host && home.sendsTo(host) && len(JudgeProcessor(f, &Target{CPU: host.cpu()})) == 0 {
-				if open++; f.PassageTo(host.cpu()).Host&stub.ShowsCPUID != 0 {
-					showing++
+	for reach, want := range map[Reach]int{ReachOwnKind: 9, ReachSameBits: 26, ReachMixed: 61} {
+		open := 0
+		for _, home := range office {
+			for _, host := range office {
+				refusals := JudgeProcessor(&Facts{CPU: home.cpu()}, &Target{CPU: host.cpu(), HomeReach: reach})
+				if home != host && home.sendsTo(host) && len(refusals) == 0 {
+					open++
 				}
 			}
 		}
+		if open != want {
+			t.Errorf("with reach %d, %d of 90 pairs are open; want %d", reach, open, want)
+		}
 	}
-	if t.Logf("%d of 90; in %d of them CPUID shows the host", open, showing); open != 61 {
-		t.Error("want 61")
+}
+
+func TestBars(t *testing.T) {
+	intel, amd := desk{alder, 617, true}.cpu(), desk{zen3, 617, false}.cpu()
+	// A hypervisor can give one brand string and the same features to different processors.
+	otherVendor, otherModel := amd, amd
+	otherVendor.Vendor = intel.Vendor
+	otherModel.Signature++
+	for name, c := range map[string]struct {
+		reach    Reach
+		from, to CPU
+		portable bool
+		want     string
+	}{
+		"same model":           {ReachSameBits, amd, amd, false, ""},
+		"faulting":             {ReachSameBits, desk{coffee, 617, false}.cpu(), intel, false, ""},
+		"no faulting":          {ReachSameBits, desk{zen2, 617, true}.cpu(), amd, false, NoFaulting},
+		"other vendor":         {ReachSameBits, amd, intel, false, OtherVendor},
+		"hidden vendor":        {ReachSameBits, amd, otherVendor, false, OtherVendor},
+		"hidden model":         {ReachSameBits, amd, otherModel, false, NoFaulting},
+		"portable":             {ReachSameBits, intel, amd, true, ""},
+		"mixed":                {ReachMixed, intel, amd, false, ""},
+		"own kind":             {ReachOwnKind, amd, amd, false, ""},
+		"own kind if portable": {ReachOwnKind, intel, amd, true, OtherKind},
+	} {
+		if got := c.reach.Bars(c.from, c.to, c.portable); got != c.want {
+			t.Errorf("%s: got %q, want %q", name, got, c.want)
+		}
 	}
 }
 
@@ -97,9 +126,6 @@ func TestPassage(t *testing.T) {
 		got := f.PassageTo(host)
 		if got.Lacks = nil; !reflect.DeepEqual(got, c.want) {
 			t.Errorf("%s to %s: %+v", processors[c.home].name, processors[c.host.processor].name, got)
-		}
-		if host.Adapts = false; c.want.Sets != 0 && len(Closed(f.CPU, host)) == 0 {
-			t.Errorf("%s to %s is open with an older agent", processors[c.home].name, processors[c.host.processor].name)
 		}
 	}
 }

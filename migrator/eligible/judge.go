@@ -384,11 +384,16 @@ func JudgeProcessor(f *Facts, t *Target) image.Refusals {
 }
 
 func judgeProcessor(r *refusals, f *Facts, t *Target) {
-	if t.Unwanted {
+	bar := t.HomeReach.Bars(f.CPU, t.CPU, f.Portable)
+	if bar == OtherKind {
 		r.add(CPUFeature, fmt.Sprintf("The processor of %s is of another kind, and this node has same_processor = true.", t.name()), "%s", t.CPU.Model)
 		return
 	}
 	missing, wider := f.closed(t.CPU)
+	if bar != "" && len(missing)+len(wider) == 0 {
+		r.add(CPUFeature, fmt.Sprintf("Results could differ on %s: %s. To allow that, %s.", t.name(), WhyBarred(bar), Remedy), "%s", t.CPU.Model)
+		return
+	}
 	mend := ""
 	if !f.Portable && PortableMoves(f.CPU, t.CPU) {
 		mend = ", or start the program with mosixctl run --portable"

@@ -13,10 +13,10 @@ import (
 
 // Kind is equal for processors that a program cannot tell apart.
 func (c CPU) Kind() string {
-	return fmt.Sprintf("%.8x", sha256.Sum256(fmt.Append(nil, c.Model, c.Words, c.XCR0, c.XSave)))
+	return fmt.Sprintf("%.8x", sha256.Sum256(fmt.Append(nil, c.Vendor, c.Signature, c.Model, c.Words, c.XCR0, c.XSave)))
 }
 
-// convertible reports whether package xsave finds the registers of c, and the node's agent uses it.
+// convertible reports whether package xsave finds the registers of c.
 func (c CPU) convertible() bool {
 	size := 0
 	for _, p := range c.XSave {
@@ -27,7 +27,7 @@ func (c CPU) convertible() bool {
 			return false
 		}
 	}
-	return c.Adapts
+	return true
 }
 
 // isWide reports whether a feature needs the registers of AVX-512 or AMX, or is RTM. Its instructions raise
@@ -41,7 +41,7 @@ func (f *Facts) counted(to CPU) (CPU, CPU) {
 	pair := [2]CPU{f.CPU, to}
 	for i := range pair {
 		c := &pair[i]
-		if f.Portable && f.CPU.Recalls && to.Recalls {
+		if f.Portable {
 			*c = c.portable()
 		}
 		if !f.CPU.convertible() || !to.convertible() {
@@ -71,7 +71,7 @@ func (f *Facts) PassageTo(to CPU) Passage {
 	if len(p.Lacks) > 0 {
 		p.Host = stub.LacksInstructions
 	}
-	if !from.Adapts || !to.Adapts || from.Kind() == to.Kind() {
+	if from.Kind() == to.Kind() {
 		return p
 	}
 	others := (from.XCR0^to.XCR0)&^xsave.PKRU != 0
@@ -86,10 +86,4 @@ func (f *Facts) PassageTo(to CPU) Passage {
 	}
 	p.Narrow = !f.Portable && (from.has("avx512vl") && !to.has("avx512vl") || from.has("rtm") && !to.has("rtm"))
 	return p
-}
-
-// FaultingOpens reports whether processes could move if the host had CPUID faulting and an agent like this one.
-func FaultingOpens(from, to CPU) bool {
-	to.Recalls, to.Adapts, to.TrapsCPUID = true, true, true
-	return len(Closed(from, to)) == 0
 }

@@ -1,6 +1,7 @@
 package eligible
 
 import (
+	"slices"
 	"strings"
 
 	"mosix/internal/procfs"
@@ -21,6 +22,11 @@ const (
 // IsPortable reports whether a process was started with PortableEnv.
 func IsPortable(fs procfs.FS, pid int) bool {
 	return fs.Getenv(pid, PortableEnv) == PortableLevel
+}
+
+// StartsPortable reports whether a program that gets this environment is portable.
+func StartsPortable(env []string) bool {
+	return slices.Contains(env, PortableEnv+"="+PortableLevel)
 }
 
 // beyondLevel reports whether a feature is beyond PortableLevel: AVX-512, and the instructions with
@@ -57,9 +63,6 @@ func Closed(from, to CPU) []string {
 
 // NoRoom is the prefix that Closed puts before a register set that only the target processor saves.
 const NoRoom = "room for "
-
-// OtherKind stands in place of the result of Closed if the key same_processor closes a pair.
-const OtherKind = "same_processor"
 
 // PortableMoves reports whether programs that were started by mosixctl run --portable can move from
 // one processor to another.

@@ -95,7 +95,10 @@ func (p *processor) cpu() CPU {
 		}
 		return 0, 0, 0, 0
 	}, func() uint64 { return xcr0 })
-	c.HWCap2 = 2
+	c.HWCap2, c.Model, c.Vendor = 2, p.name, "GenuineIntel"
+	if strings.HasPrefix(p.name, "Ryzen") {
+		c.Vendor = "AuthenticAMD"
+	}
 	return c
 }
 
@@ -181,7 +184,7 @@ func TestPortable(t *testing.T) {
 					t.Errorf("%s to %s: the refusal does not name the mend: %s", processors[i].name, processors[j].name, x.Why)
 				}
 			}
-			if closed := Closed(plain.CPU, processors[j].cpu()); (len(closed) == 0) != (len(r.done()) == 0) || !PortableMoves(plain.CPU, processors[j].cpu()) {
+			if closed := ReachSameBits.Closed(plain.CPU, processors[j].cpu()); (len(closed) == 0) != (len(r.done()) == 0) || !PortableMoves(plain.CPU, processors[j].cpu()) {
 				t.Errorf("%s to %s: status says %q, explain %v", processors[i].name, processors[j].name, closed, r.done())
 			}
 			lacks, missing := f.PassageTo(processors[j].cpu()).Lacks, Missing(f.CPU, processors[j].cpu())
@@ -189,35 +192,6 @@ func TestPortable(t *testing.T) {
 				t.Errorf("%s to %s: it is watched for %q, and may use %q", processors[i].name, processors[j].name, lacks, missing)
 			}
 		}
-	}
-	old := processors[3].cpu()
-	old.Recalls, old.Adapts = false, false
-	r := &refusals{}
-	judgeTarget(r, &Facts{PID: 7, CPU: processors[0].cpu(), Portable: true}, &Target{Name: "n2", CPU: old})
-	if len(r.done()) == 0 {
-		t.Error("it goes to an agent that would not send it home")
-	}
-}
-
-// TestOlderAgents: an agent of 61fddbf compares all features that it receives, and this agent does
-// the same with such a node.
-func TestOlderAgents(t *testing.T) {
-	intel, amd := processors[1].cpu(), processors[4].cpu()
-	if m := Closed(intel, amd); len(m) > 0 {
-		t.Fatalf("closed: %q", m)
-	}
-	if intel.Words[2]&(1<<14) == 0 || amd.Words[9]&(1<<22) == 0 {
-		t.Error("an older agent is not told of mpx or mmxext, which it compares")
-	}
-	older := intel
-	older.Recalls = false
-	if m := Missing(older, amd); !slices.Contains(m, "mpx") {
-		t.Errorf("a process of an older agent comes here although its agent sees that %q are missing", m)
-	}
-	older = intel
-	older.Recalls = false
-	if m, f := Missing(amd, older), Faulting(amd, older); !slices.Contains(m, "sha_ni") || slices.Contains(m, "mmxext") || len(f) > 0 {
-		t.Errorf("an older agent sends no process home for an instruction: missing %q, faulting %q", m, f)
 	}
 }
 
@@ -255,7 +229,7 @@ func TestBlockedIllegal(t *testing.T) {
 	} {
 		f := Facts{PID: 7, CPU: processors[2].cpu(), Threads: []Thread{{TID: 7}, {TID: 8, Blocked: c.mask}}}
 		r := &refusals{}
-		judgeTarget(r, &f, &Target{Name: "n2", CPU: processors[4].cpu()})
+		judgeTarget(r, &f, &Target{Name: "n2", CPU: processors[4].cpu(), HomeReach: ReachMixed})
 		if got := len(r.done()) > 0; got != c.refused {
 			t.Errorf("a thread that blocks %s: refused is %v: %v", c.what, got, r.done())
 		}

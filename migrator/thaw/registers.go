@@ -39,8 +39,6 @@ func restoreRegisters(t *tracer.Thread, th *image.Thread, as role) error {
 		saved := savedAt(t.Proc, fp)
 		if saved == nil || saved.Suits(regs) {
 			return nil
-		} else if as == asGuest && t.Proc.Region.Lacking().Host&(stub.OtherFaults|stub.ShowsCPUID) == 0 {
-			return fmt.Errorf("thread %d is in a signal handler, and its home's agent is too old to convert the frame back", th.TID)
 		} else if left != 0 { // home would not learn that the handler's return has changed them
 			return fmt.Errorf("thread %d is in a signal handler: %w", th.TID, xsave.ErrLacking)
 		}

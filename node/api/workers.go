@@ -29,9 +29,10 @@ func (n Node) FreeBeside(runnable float64) int {
 	return max(int(math.Ceil(n.CPUs)-math.Floor(runnable+0.25)), 0)
 }
 
-// CanHost reports whether n takes further processes of the answering node.
-func (n Node) CanHost() bool {
-	fits := len(n.CPULacks) == 0 || n.CPUPortable
+// CanHost reports whether n takes further processes of the answering node. portable says that they
+// were started by mosixctl run --portable.
+func (n Node) CanHost(portable bool) bool {
+	fits := len(n.CPULacks) == 0 || portable && n.CPUPortable
 	return !n.Self && n.State == NodeAlive && !n.TakesNoGuests && !n.Unreachable && fits
 }
 
@@ -46,9 +47,9 @@ func (s Status) Self() Node {
 }
 
 // FreeElsewhere returns the number of free processors on the nodes that can host.
-func (s Status) FreeElsewhere() (free int) {
+func (s Status) FreeElsewhere(portable bool) (free int) {
 	for _, n := range s.Nodes {
-		if n.CanHost() {
+		if n.CanHost(portable) {
 			free += n.FreeBeside(n.Runnable())
 		}
 	}
@@ -60,7 +61,7 @@ func (s Status) FreeElsewhere() (free int) {
 func (s Status) AdviseWidth() *Widen {
 	home := s.Self()
 	local := home.FreeBeside(0)
-	idle := s.FreeElsewhere()
+	idle := s.FreeElsewhere(false)
 	justFull := local > 0 && home.FreeBeside(home.Runnable()) <= local/8 && !home.Overloaded()
 	if !justFull || idle == 0 || home.Stay || home.Away > 0 || home.Guests > 0 || s.Limit != nil {
 		return nil

@@ -17,6 +17,7 @@ func TestAdviseWidth(t *testing.T) {
 		"host closed":      {func(_, host *Node) { host.TakesNoGuests = true }, 0},
 		"host dead":        {func(_, host *Node) { host.State = NodeDead }, 0},
 		"host unreachable": {func(_, host *Node) { host.Unreachable = true }, 0},
+		"only if portable": {func(_, host *Node) { host.CPULacks, host.CPUPortable = []string{"other_vendor"}, true }, 0},
 		"other processor":  {func(_, host *Node) { host.CPULacks = []string{"avx2"} }, 0},
 	} {
 		st := Status{Nodes: []Node{{Self: true, State: NodeAlive, CPUs: 4, Speed: 1, Load: 1}, {State: NodeAlive, CPUs: 8, Speed: 2}}}

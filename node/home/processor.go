@@ -13,7 +13,7 @@ import (
 // change. t is nil if the node has not answered. It then takes them only if its processor is like this one.
 func prepareFor(t *eligible.Target, fs []eligible.Facts, offer *ferry.Offer) (map[id.Process]libc.Need, error) {
 	if t == nil {
-		offer.Processor.Kind, offer.Lacks = fs[0].CPU.Kind(), []string{"unknown"} // an older agent ignores Kind
+		offer.Processor.Kind = fs[0].CPU.Kind()
 		return nil, nil
 	}
 	needs := map[id.Process]libc.Need{}

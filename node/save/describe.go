@@ -36,6 +36,7 @@ func (s *saver) describe(order []int) (_ *checkpoint.Job, err error) {
 	clocks := s.memberOf(s.roots[0]).Clocks
 	job := &checkpoint.Job{SavedUnixMS: time.Now().UnixMilli(), Node: s.Node, ByRoot: s.Asker.Root, Crowded: s.outside.crowded, CPU: eligible.LocalCPU(),
 		Monotonic: kern.Now(kern.ClockMonotonic) + int64(clocks.Monotonic), Boottime: kern.Now(kern.ClockBoottime) + int64(clocks.Boottime)}
+	job.AnyVendor = s.Reach == eligible.ReachMixed || eligible.IsPortable(procfs.Default, s.roots[0])
 	job.Kernel, _ = eligible.LocalVDSO() // without it, a restart takes the kernel for another one
 	files := newFiles(s.Options, job, order, s.outside, true)
 	shells := 0 // the process group that the job has from its caller

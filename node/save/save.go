@@ -43,6 +43,7 @@ type Options struct {
 	Log    *slog.Logger
 	Groups *cgroup.Scope
 	Asker  eligible.Asker
+	Reach  eligible.Reach
 	Client int // the PID of the asker's mosixctl; 0: it is on another node
 	// Copies says that the asker copies the files that the job rewrites, if the agent keeps the job frozen for that.
 	Copies bool

@@ -288,6 +288,19 @@ os.kill(child, signal.SIGKILL)' `
 		next.press("\x03", `(?s)\^C.*\$ *(\n|$)`)
 		next.press("echo status $?\r", "status 130")
 	})
+	scene("another-vendor", func(u login) {
+		pretend := func(m *checkpoint.Manifest) { m.CPU.Vendor = "another" }
+		const job = "sh -c ': >ready; until [ -e go ]; do :; done; exit 7'"
+		u.run("mosixctl checkpoint --stop " + u.begin(job) + " saved")
+		u.forge(pretend)
+		u.expect("touch go; mosixctl restart saved", 125, "another vendor")
+		u.expect("mosixctl restart --force saved", 7, "")
+
+		u.run("rm -r go ready saved")
+		u.run("mosixctl checkpoint --stop " + u.begin("mosixctl run --portable --on home -- "+job) + " saved")
+		u.forge(pretend)
+		u.expect("touch go; mosixctl restart saved", 7, "")
+	})
 	for _, golden := range []string{"golden", "golden2", "golden3"} {
 		scene(golden, func(u login) {
 			check(u.t, os.CopyFS(u.path("saved"), os.DirFS(source(u.t, "migrator/checkpoint/testdata/"+golden))))

@@ -162,7 +162,7 @@ func TestKernels(t *testing.T) {
 	files, _ := programs.BuildAll(list)
 	files = append(files, compileTests(t, "internal/feature", "migrator/pages", "internal/kern")...)
 	// An emulated machine can stand still for so long that its processes would continue from their copies.
-	c, err := cluster.Up(lab.Options{Name: fmt.Sprintf("kernels-%d", os.Getpid()), Nodes: 1 + len(kernels), Policy: "none", Protect: unprotected})
+	c, err := cluster.Up(lab.Options{Name: fmt.Sprintf("kernels-%d", os.Getpid()), Nodes: 1 + len(kernels), Policy: "none", Protect: unprotected, Configure: mixed})
 	if err != nil {
 		t.Fatal(err)
 	}

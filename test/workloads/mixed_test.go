@@ -89,6 +89,9 @@ func startRoute(t *testing.T, o lab.Options, atHome, onHost []string) (route, []
 	return route{Node{Cluster: c, Name: "n1"}, c, func() error { return c.KillGuests("n2") }}, o.Bind
 }
 
+// mixed lets processes move whatever vendor this machine's processor has, and also without CPUID faulting.
+func mixed(_ id.Node, c *config.Config) { c.MixedProcessors = true }
+
 // sh runs a script at home, in the directory of test t.
 func (r route) sh(t *testing.T, script string) string {
 	t.Helper()
@@ -169,7 +172,9 @@ func moveByChecksums(t *testing.T, protect string) {
 // TestClosedPairs: n1 is only a home, and keeps its jobs on its own kind of processor. That of n2 differs.
 func TestClosedPairs(t *testing.T) {
 	cluster.Parallel(t)
-	r, _ := startRoute(t, lab.Options{Name: "closed", Nodes: 3, Configure: func(n id.Node, c *config.Config) { c.SameProcessor = n == "n1" }},
+	r, _ := startRoute(t, lab.Options{Name: "closed", Nodes: 3, Configure: func(n id.Node, c *config.Config) {
+		c.SameProcessor, c.MixedProcessors = n == "n1", n != "n1"
+	}},
 		[]string{"kernel-without-wait-killable"}, []string{"processor-without-rdrand"})
 	out := r.sh(t, "mosixctl status; mosixctl doctor -A; sleep 99 >&- 2>&- & mosixctl migrate $! n2; mosixctl migrate $! n3 && kill $!")
 	t.Log(out)
@@ -183,6 +188,43 @@ func TestClosedPairs(t *testing.T) {
 		t.Errorf("a move to n1: %s", out)
 	}
 	r.travel(t, staged{"library", "work-staged library", !kern.TrapsCPUID()})
+}
+
+// TestSameBits: n2 has another vendor's processor, and n3 another model without CPUID faulting. Neither gets
+// or counts for a process, until its user or the configuration allows other results.
+func TestSameBits(t *testing.T) {
+	cluster.Parallel(t)
+	c := cluster.Start(t, lab.Options{Name: "bits", Nodes: 3, Policy: "default", CPUs: []float64{1}})
+	for node, point := range map[id.Node]string{"n2": "processor-of-other-vendor", "n3": "processor-without-faulting"} {
+		if err := c.Arm(node, point+" error"); err != nil {
+			t.Fatal(err)
+		}
+	}
+	r := route{home: Node{Cluster: c, Name: "n1"}, c: c}
+	await := func(script, pattern string) {
+		t.Helper()
+		wait.Match(t, pattern, func() string { return r.sh(t, "sleep 0.2; "+script+" || true") })
+	}
+	await("mosixctl doctor", "differ on the processors of n2.*n3.*--portable.*mixed_processors")
+	await("mosixctl doctor -A", "(?s)another vendor.*n1 -> n2.*mixed_processors")
+	await("mosixctl run --portable --wide -- sh -c 'echo $MOSIX_NPROC'; mosixctl nproc", `^[23]\n1\n$`)
+
+	const start = " sleep 999 >&- 2>&- & until grep -qx sleep /proc/$!/comm; do sleep 0.1; done; "
+	r.sh(t, start+"echo $! >plain")
+	for node, why := range map[string]string{"n2": "another vendor", "n3": "without CPUID faulting"} {
+		for _, command := range []string{"! mosixctl migrate $(cat plain) " + node, "mosixctl explain $(cat plain)"} {
+			out := r.sh(t, command)
+			if !strings.Contains(out, why) || !strings.Contains(out, "--portable") {
+				t.Errorf("%s does not name %q and the remedy:\n%s", command, why, out)
+			}
+		}
+		r.sh(t, "mosixctl run --portable --on home --"+start+"mosixctl migrate $! "+node+" && kill $!")
+	}
+
+	if out, err := c.Shell("n1", cluster.Root, "sed -i '/^mixed_processors/d; 1i mixed_processors = true' "+lab.Root+"/state/mosixd.toml && mosixctl agent reload"); err != nil {
+		t.Fatal(out, err)
+	}
+	r.sh(t, "mosixctl migrate $(cat plain) n2 && mosixctl migrate $(cat plain) n3 && kill $(cat plain)")
 }
 
 // TestOnlyHomeTakesWorkBack: a node that takes no guests because of its kernel still takes its own processes.
@@ -208,7 +250,10 @@ func TestEmulatedHost(t *testing.T) {
 	kernels, err := vm.Kernels()
 	feature.Unless(t, err)
 	// An emulated machine may be silent for seconds.
-	r, _ := startRoute(t, lab.Options{Name: "downward", Configure: func(_ id.Node, c *config.Config) { c.MoveLease = config.Duration(time.Minute) }}, nil, nil)
+	r, _ := startRoute(t, lab.Options{Name: "downward", Configure: func(n id.Node, c *config.Config) {
+		mixed(n, c)
+		c.MoveLease = config.Duration(time.Minute)
+	}}, nil, nil)
 	if _, err := r.c.AgentStop("n2"); err != nil {
 		t.Fatal(err)
 	}
@@ -255,7 +300,7 @@ func TestEmulatedHomes(t *testing.T) {
 		{"narrow", "6.17", vm.Emulated, []string{"processor-without-avx", "processor-with-avx512"}, []staged{usual[0], stagedCase("question").homeward(), perlJob}},
 	} {
 		t.Run(x.name, func(t *testing.T) {
-			r, files := startRoute(t, lab.Options{Name: "emulated"}, nil, x.onHost)
+			r, files := startRoute(t, lab.Options{Name: "emulated", Configure: mixed}, nil, x.onHost)
 			for _, name := range []string{"sleep", "perl", "xz", eigen} {
 				path, err := exec.LookPath(name)
 				feature.Unless(t, err)

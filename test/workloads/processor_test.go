@@ -22,7 +22,7 @@ func TestSimplerProcessor(t *testing.T) {
 	w := Workload{Name: "illegal", Uses: []string{"illegal"}, Line: "work-illegal SECONDS STOP"}
 	build(t, w)
 	files, _ := programs.BuildAll([]Workload{w})
-	c := cluster.Start(t, lab.Options{Name: "simpler", Nodes: 2, Bind: files, Policy: "none"})
+	c := cluster.Start(t, lab.Options{Name: "simpler", Nodes: 2, Bind: files, Policy: "none", Configure: mixed})
 	if err := c.Arm("n2", "processor-without-rdrand error"); err != nil {
 		t.Fatal(err)
 	}

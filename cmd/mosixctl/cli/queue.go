@@ -18,6 +18,7 @@ import (
 	"mosix/cmd/mosixctl/queue"
 	"mosix/cmd/mosixctl/queue/record"
 	"mosix/internal/id"
+	"mosix/migrator/eligible"
 	"mosix/node/api"
 )
 
@@ -169,7 +170,7 @@ func (a *app) jobsOf(plan *record.Plan, q queueOptions) (*queue.Jobs, error) {
 
 // followCluster lets a queue run as many jobs as the cluster has room for.
 func (a *app) followCluster(ctx context.Context, o *queue.Options, width queue.Width) {
-	room := &queue.Room{Width: width, AtOnce: width.Of(runtime.NumCPU())}
+	room := &queue.Room{Width: width, Portable: eligible.StartsPortable(o.Env), AtOnce: width.Of(runtime.NumCPU())}
 	limit := a.clusterRoom(ctx, room, o.Stderr)
 	var pace queue.Pace
 	o.Room = func(groups []int) int {

@@ -46,11 +46,12 @@ children. --order chooses the first node among those: the one with the smallest 
 and the external indices of the nodes. Conditions can also use name, feature("avx512f") and
 tag("lab"). Sizes may have units, such as 8GiB.
 
---portable is for clusters in which only some processors have AVX-512; mosixctl explain says when
-it is needed. It makes the C library, OpenSSL, OpenBLAS, NumPy, MKL, oneDNN, PyTorch, Node.js,
-.NET, Go and Java use only instructions that every processor with AVX2 has. For Go and Java
-this works only if COMMAND is the program itself, not a script or a job of a queue. If a program uses
-other instructions all the same, it comes home when a node lacks them.
+--portable lets the command move to processors of another vendor, or with other features, where the last
+bits of its results can differ; mosixctl explain says when it is needed. It makes the C library,
+OpenSSL, OpenBLAS, NumPy, MKL, oneDNN, PyTorch, Node.js, .NET, Go and Java use only instructions
+that every processor with AVX2 has. For Go and Java this works only if COMMAND is the program itself,
+not a script or a job of a queue. If a program uses other instructions all the same, it comes home
+when a node lacks them.
 
 ` + wideHelp + "\n\n" + protectHelp + `
 
@@ -103,7 +104,7 @@ command cannot be executed, 127 if it was not found.
 	c.Flags().StringVar(&w.on, "on", "", "name of the node, "+api.ToHome+" or "+api.ToBest)
 	c.Flags().StringVar(&w.sel, "select", "", "condition that a node must meet")
 	c.Flags().StringVar(&w.order, "order", "", "choose the node with the smallest of these numbers, such as 'load, -mem'")
-	c.Flags().BoolVar(&w.portable, "portable", false, "let it move between processors with and without AVX-512")
+	c.Flags().BoolVar(&w.portable, "portable", false, "let it move to other kinds of processors, where results can differ")
 	c.MarkFlagsMutuallyExclusive("on", "select")
 	c.MarkFlagsMutuallyExclusive("on", "order")
 	a.addStay(c, &w, &q)

@@ -20,6 +20,7 @@ import (
 	"mosix/cmd/mosixctl/wide"
 	"mosix/cmd/mosixctl/wide/plan"
 	"mosix/internal/procfs"
+	"mosix/migrator/eligible"
 	"mosix/node/api"
 )
 
@@ -73,7 +74,7 @@ func (a *app) addWide(c *cobra.Command, w *wish, q *queueOptions, s *savingOptio
 		if q.wanted() {
 			return console.ExitWith(console.ExitNotStarted, errors.New("run --wide takes one command; a queue fills the cluster without it"))
 		}
-		if err := a.widen(c.Context(), args, s.period > 0); err != nil {
+		if err := a.widen(c.Context(), args, w.portable, s.period > 0); err != nil {
 			return console.ExitWith(console.ExitNotStarted, fmt.Errorf("run --wide: %w", err))
 		}
 		w.on = api.ToHome // the command starts the workers, and they are born at home
@@ -82,7 +83,12 @@ func (a *app) addWide(c *cobra.Command, w *wish, q *queueOptions, s *savingOptio
 }
 
 // widen prepares this process for the command args. A command that is saved gets no jobserver.
-func (a *app) widen(ctx context.Context, args []string, saved bool) error {
+func (a *app) widen(ctx context.Context, args []string, portable, saved bool) error {
+	if portable { // further nodes count then, also for the jobserver
+		if err := os.Setenv(eligible.PortableEnv, eligible.PortableLevel); err != nil {
+			return err
+		}
+	}
 	if outer, ok := wide.Current(); ok {
 		if saved && outer.Dir != "" {
 			return errors.New("a checkpoint cannot include the jobserver; start this job outside the other run --wide")

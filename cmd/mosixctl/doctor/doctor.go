@@ -262,6 +262,7 @@ func (fs *findings) departures(f Facts) {
 		}
 		add(Departures, "closed", "mosixctl doctor --node "+closed[0], "Processes of this node cannot go to %s.", list(closed))
 	}
+	fs.otherBits(f)
 	for _, p := range f.Self.Held[:min(len(f.Self.Held), mostHeld)] {
 		fs.remark(Departures, "held", fmt.Sprintf("mosixctl explain %d@%s", p.PID, p.Home), "Process %d is busy and stays: %s.", p.PID, strings.TrimSuffix(p.Why, "."))
 	}

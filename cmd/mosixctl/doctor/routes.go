@@ -32,6 +32,8 @@ func Routes(f Facts) (routes []Route) {
 // obstacle returns the most lasting reason why no process moves to the node n, whose report is r.
 func (f Facts) obstacle(n api.Node, r Report) (why, remedy string) {
 	const portable = "Start programs with mosixctl run --portable."
+	const mixed = "If results may differ, " + eligible.Remedy + "."
+	const faulting = " Or give the host CPUID faulting: Intel has it, and Zen 4 or later from Linux 6.17."
 	differ := fmt.Sprintf("The processors differ: %s.", WhyClosed(n.CPULacks, "on the host"))
 	switch {
 	case len(f.Self.Lacks)+len(r.Lacks) > 0:
@@ -40,8 +42,12 @@ func (f Facts) obstacle(n api.Node, r Report) (why, remedy string) {
 		return "The host's kernel cannot have guests.", "Install Linux 5.19 or later there, and keep user.max_user_namespaces above 0."
 	case slices.Contains(n.CPULacks, eligible.OtherKind):
 		return "The processors differ, and home has same_processor = true.", "Remove that line if the last bits of results may differ."
+	case slices.Contains(n.CPULacks, eligible.OtherVendor):
+		return differ, mixed
+	case slices.Contains(n.CPULacks, eligible.NoFaulting):
+		return differ, mixed + faulting
 	case len(n.CPULacks) > 0 && n.CPUNeedsFaulting:
-		return differ, portable + " Or give the host CPUID faulting: Intel has it, and Zen 4 or later from Linux 6.17. Both agents must be up to date."
+		return differ, portable + faulting
 	case len(n.CPULacks) > 0 && n.CPUPortable:
 		return differ, portable
 	case len(n.CPULacks) > 0:
@@ -56,11 +62,21 @@ func (f Facts) obstacle(n api.Node, r Report) (why, remedy string) {
 	return "", ""
 }
 
+// otherBits names the nodes to which processes do not move because their results could differ there.
+func (fs *findings) otherBits(f Facts) {
+	names := f.peers(func(n api.Node) bool {
+		return slices.Contains(n.CPULacks, eligible.OtherVendor) || slices.Contains(n.CPULacks, eligible.NoFaulting)
+	})
+	if len(names) > 0 {
+		fs.remark(Departures, "other-bits", "mosixctl doctor -A", "Results could differ on the processors of %s. To use them, %s.", list(names), eligible.Remedy)
+	}
+}
+
 // WhyClosed turns the list of features from eligible.Closed into a short text. It merges all
 // AVX-512 features into one name. place is where the features are missing.
 func WhyClosed(features []string, place string) string {
-	if slices.Contains(features, eligible.OtherKind) {
-		return "home has same_processor = true"
+	if len(features) == 1 && eligible.WhyBarred(features[0]) != "" {
+		return eligible.WhyBarred(features[0])
 	}
 	var lacks, room []string
 	add := func(list []string, name string) []string {

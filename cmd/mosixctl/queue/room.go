@@ -23,8 +23,9 @@ const (
 
 // Room estimates how many jobs of one queue the cluster can run at once.
 type Room struct {
-	Width   Width
-	Leaving int // number of processes on their way from home
+	Width    Width
+	Portable bool // the jobs may use the nodes that only mosixctl run --portable opens
+	Leaving  int  // number of processes on their way from home
 	// AtOnce is the part of the last Limit that needs no further move.
 	AtOnce int
 
@@ -50,7 +51,7 @@ func (r *Room) Limit(nodes []api.Node, jobs map[id.Node]int, now time.Time) int 
 		switch {
 		case n.Self:
 			home, here = n, r.free(n, jobs[""], now)
-		case !n.CanHost():
+		case !n.CanHost(r.Portable):
 			elsewhere += jobs[n.Name] // the node takes no more jobs; count only the jobs that it runs
 		default:
 			elsewhere += r.free(n, jobs[n.Name], now)

@@ -7,6 +7,7 @@ import (
 	"runtime"
 	"time"
 
+	"mosix/migrator/eligible"
 	"mosix/node/api"
 	"mosix/node/control"
 )
@@ -28,7 +29,7 @@ func Count(ctx context.Context, agent *control.Client) api.Workers {
 	if why != "" {
 		return api.Workers{Workers: local, Local: local, Warning: onlyHere(why)}
 	}
-	free := home.FreeBeside(home.Runnable()) + st.FreeElsewhere()
+	free := home.FreeBeside(home.Runnable()) + st.FreeElsewhere(eligible.StartsPortable(os.Environ()))
 	return api.Workers{Workers: max(free, 1), Local: local}
 }
 

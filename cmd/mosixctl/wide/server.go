@@ -14,6 +14,7 @@ import (
 	"mosix/internal/cgroup"
 	"mosix/internal/id"
 	"mosix/internal/procfs"
+	"mosix/migrator/eligible"
 	"mosix/node/control"
 	"mosix/node/sampler"
 )
@@ -60,6 +61,7 @@ func Serve(ctx context.Context, o Options) error {
 	}
 	defer os.RemoveAll(dir)
 	s := &server{Options: o, started: time.Now(), groups: cgroup.Own(), members: newMembers(o.Command, dir), processors: o.Count}
+	s.room.Portable = eligible.StartsPortable(os.Environ())
 	s.tokens, err = newTokens(dir)
 	if err != nil {
 		return err

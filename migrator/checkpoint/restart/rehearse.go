@@ -27,7 +27,7 @@ func Rehearse(r *checkpoint.Reader, agent Agent) error {
 	}
 	defer f.close()
 	f.rehearsal = true
-	f.refusals = append(judge(r.Manifest), f.grant.judge(Options{Force: true})...) // no user has edited this checkpoint
+	f.refusals = append(judge(r.Manifest, false), f.grant.judge(Options{Force: true})...) // no user has edited this checkpoint
 	err = f.open()
 	if err == nil && len(f.refusals) == 0 {
 		err = f.rehearse()

@@ -33,7 +33,7 @@ type Options struct {
 	Node    id.Node // this one
 	// Remedy says what the user can do about a missing file. The default names --map.
 	Remedy string
-	// Force accepts files that have changed, and lets root use a checkpoint that a user has saved.
+	// Force accepts files that have changed and another vendor's processor, and lets root use a checkpoint that a user has saved.
 	Force bool
 	// Strict refuses the job if Job.Later would name a file, or if a temporary file is lost.
 	Strict bool
@@ -129,7 +129,7 @@ func Start(dir *checkpoint.Dir, r *checkpoint.Reader, o Options) (job *Job, err 
 	if f.running != 0 && o.Alone {
 		return nil, fmt.Errorf("the job in %s still runs, as process %d; end that first", dir.Path, f.running)
 	}
-	if f.refusals = append(judge(r.Manifest), f.grant.judge(o)...); len(f.refusals) == 0 { // open makes missing files
+	if f.refusals = append(judge(r.Manifest, o.Force), f.grant.judge(o)...); len(f.refusals) == 0 { // open makes missing files
 		if err = f.openScratch(); err == nil {
 			err = f.open()
 		}
@@ -268,13 +268,17 @@ func (t *tree) launch(dir *checkpoint.Dir) (job *Job, err error) {
 }
 
 // judge returns the reasons why the job does not fit this machine.
-func judge(m *checkpoint.Manifest) (rs image.Refusals) {
+func judge(m *checkpoint.Manifest, force bool) (rs image.Refusals) {
 	cpu := eligible.LocalCPU()
 	if missing := append(eligible.Missing(m.CPU, cpu), eligible.Faulting(m.CPU, cpu)...); len(missing) > 0 {
 		rs = append(rs, image.Refusal{What: eligible.CPUFeature, Why: "This processor lacks features that the job may use; choose another machine.", Evidence: "missing: " + strings.Join(missing, ", ")})
 	}
 	if wider := eligible.Wider(m.CPU, cpu); len(wider) > 0 {
 		rs = append(rs, image.Refusal{What: eligible.CPUFeature, Why: "This processor has more registers than the job has room to save; choose another machine.", Evidence: "also has: " + strings.Join(wider, ", ")})
+	}
+	if m.CPU.Vendor != "" && m.CPU.Vendor != cpu.Vendor && !m.AnyVendor && !force {
+		rs = append(rs, image.Refusal{What: eligible.CPUFeature, Evidence: "saved on " + m.CPU.Model,
+			Why: "This processor is of another vendor, and can compute other last bits; choose another machine, or use restart --force."})
 	}
 	var info syscall.Sysinfo_t
 	if syscall.Sysinfo(&info) == nil && m.Bytes() > (info.Totalram+info.Totalswap)*uint64(info.Unit) {

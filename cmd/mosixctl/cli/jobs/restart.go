@@ -82,7 +82,7 @@ Exit status: the job's own, or 128 plus the signal that killed it; 125 if it was
 	c.Flags().BoolVarP(&o.Detach, "detach", "d", false, "return at once; what the job writes to its terminal goes to DIR/"+checkpoint.OutputName)
 	c.Flags().IntVar(&version, "version", 0, "continue checkpoint `K` (default: the latest)")
 	c.Flags().StringArrayVar(&maps, "map", nil, "`OLD=NEW`: look for the file or directory OLD at NEW")
-	c.Flags().BoolVar(&o.Force, "force", false, "accept files that have changed or that other programs write, a job that has finished, and as root a checkpoint that a user has saved")
+	c.Flags().BoolVar(&o.Force, "force", false, "accept files that have changed or that other programs write, a job that has finished, another vendor's processor, and as root a checkpoint that a user has saved")
 	c.Flags().BoolVar(&o.Strict, "strict", false, "refuse the job, and do not just warn, if it may have written files that are not put back, or may miss temporary ones")
 	c.Flags().BoolVar(&o.MyRights, "my-rights", false, "accept that the job gets rights of yours that it did not have")
 	return c
