@@ -47,10 +47,11 @@ func TestReload(t *testing.T) {
 	n2.await("mosixctl explain "+own, `\(home\), 2 moves`) // it had no copy
 	n1.await(`mosixctl run --select 'tag("gpu") && licences == 3' -- true && echo found`, `(?m)^found$`)
 
-	n2.await("mosixctl migrate "+own+" n3", `moved from`)
+	unoffered := n2.sleeper("own")
+	n2.await("mosixctl migrate "+unoffered+" n3", `moved from`)
 	set("policy = 'none'\nmove = 'offered'")
 	n2.root().run(reload)
-	n2.await("mosixctl explain "+own, `\(home\), 4 moves`) // it was not offered
+	n2.await("mosixctl explain "+unoffered, `\(home\), 2 moves`)
 	n2.expect("mosixctl why-not --json "+own, 0, `"policy":"none"`)
 
 	set("guest_hours = 'Feb'")
