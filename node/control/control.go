@@ -11,7 +11,6 @@ import (
 	"mosix/internal/id"
 	"mosix/internal/image"
 	"mosix/internal/procfs"
-	"mosix/migrator/eligible"
 	"mosix/node/api"
 )
 
@@ -165,10 +164,8 @@ func (a Asker) explanation(e Explanation) api.Explanation {
 	out := e.Explanation
 	out.Process = a.process(e.UID, out.Process)
 	out.Refusals = a.refusals(e.UID, out.Refusals)
-	for i, r := range out.Refusals {
-		if r.What == eligible.NotTraceable && a.Distrust != "" {
-			out.Refusals[i].Why = a.Distrust
-		}
+	if a.Distrust != "" {
+		out.Refusals = append(out.Refusals, image.Refusal{What: "distrusted", Why: a.Distrust})
 	}
 	out.Unfit = a.refusals(e.UID, out.Unfit)
 	out.Unsavable = a.refusals(e.UID, out.Unsavable)
