@@ -14,7 +14,7 @@ import (
 type Adviser struct {
 	// Often says that the process is stopped again and again, for copies.
 	Often bool
-	// Leaves says that the process moves from its home to a host.
+	// Leaves says that the process moves from its home to a host. No agent sees its calls.
 	Leaves bool
 	// Calls counts the calls whose advice must not be missed. It is set while the process is stopped.
 	Calls uint64
@@ -48,12 +48,12 @@ const (
 )
 
 // Advise adds the advice from /proc/PID/smaps to the areas in as, and returns them. While the
-// process is stopped (held), it reads smaps again only if that is fast. So it misses advice that a
-// large process sets between the last round and the freeze. While the process runs, Advise returns
+// process is stopped (held), it reads smaps again if the process leaves, or if that is fast. So it misses other
+// advice than that of Calls which a large guest sets just before. While the process runs, Advise returns
 // the areas from smaps instead of as. Otherwise an area that is missing in smaps would have no
 // advice, and the target would map it with MAP_NORESERVE.
 func (v *Adviser) Advise(as []image.Area, pid int, exclude mem.Range, held, home bool) []image.Area {
-	if !held || v.known == nil || v.Calls != v.seen || v.isStale(as, pid) {
+	if !held || v.Leaves || v.known == nil || v.Calls != v.seen || v.isStale(as, pid) {
 		t0 := time.Now()
 		if l, err := procfs.Default.Layout(pid, "smaps", exclude); err == nil {
 			if v.Leaves || v.Calls > 0 {
@@ -76,8 +76,7 @@ func (v *Adviser) Advise(as []image.Area, pid int, exclude mem.Range, held, home
 	return v.markReclaimable(as)
 }
 
-// markReclaimable adds image.Reclaimable to the areas of a process that leaves, and returns them. An
-// area may have grown since smaps was read.
+// markReclaimable adds image.Reclaimable to the areas of a process that leaves, and returns them.
 func (v *Adviser) markReclaimable(as []image.Area) []image.Area {
 	for i := range as {
 		if v.Leaves && slices.ContainsFunc(v.reclaimable, as[i].Overlaps) {
