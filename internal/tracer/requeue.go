@@ -14,7 +14,8 @@ import (
 // Requeue queues signals again: own for the held thread, and shared for its process if the thread
 // is the leader. They must precede newer real-time signals with the same numbers. So one batch
 // dequeues the newer signals, and queues them again behind own and shared. If more arrive during
-// the batch, Requeue repeats it. The process must have a region.
+// the batch, Requeue repeats it. Thousands of signals need several batches, and the newer ones are lost
+// if this agent dies between these. The process must have a region.
 func (t *Thread) Requeue(own, shared []abi.Siginfo) error {
 	var order uint64 // mask of the real-time signals in own and shared, whose order matters
 	for _, si := range slices.Concat(own, shared) {
@@ -22,8 +23,7 @@ func (t *Thread) Requeue(own, shared []abi.Siginfo) error {
 			order |= abi.SigBit(s)
 		}
 	}
-	const most = 3000 // maximum number of signals in a batch
-	if order == 0 || len(own)+len(shared) > most {
+	if order == 0 {
 		return t.queueBoth(own, shared)
 	}
 	for try := 0; ; try++ {
@@ -46,14 +46,17 @@ func (t *Thread) Requeue(own, shared []abi.Siginfo) error {
 				return nil
 			}
 		}
-		if len(own)+len(lateOwn)+len(shared)+len(lateShared)+len(take) > most || try == 100 {
-			// Too many signals, or too fast, to sort. They stay out of order, but none is lost.
-			if try == 0 {
-				return t.queueBoth(own, shared)
-			}
-			return nil // the last batch has queued them
-		}
 		own, shared = slices.Concat(own, lateOwn), slices.Concat(shared, lateShared)
+		isLarge := len(own)+len(shared)+len(take) > mostSignalCalls
+		if try == 100 || isLarge && try >= 3 { // to read a long queue takes the kernel seconds
+			return nil // the last batch has queued them, but not all in their order
+		}
+		if isLarge {
+			if err := t.dequeue(take); err != nil {
+				return err
+			}
+			take = nil
+		}
 		if err := t.queueBoth(own, shared, take...); err != nil {
 			return err
 		}
@@ -63,6 +66,19 @@ func (t *Thread) Requeue(own, shared []abi.Siginfo) error {
 		}
 		own, shared = slices.DeleteFunc(own, other), slices.DeleteFunc(shared, other)
 	}
+}
+
+// mostSignalCalls is the maximum number of calls in a batch of Requeue.
+const mostSignalCalls = 3000
+
+// dequeue dequeues one signal for each entry of take, by signal number.
+func (t *Thread) dequeue(take []abi.Siginfo) error {
+	for part := range slices.Chunk(take, mostSignalCalls) {
+		if err := t.queueBoth(nil, nil, part...); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // queued returns the signals in set that are pending for thread pid, or for its process if shared
@@ -87,7 +103,8 @@ func inOrder(want, have []abi.Siginfo) (ok bool, others []abi.Siginfo) {
 		switch {
 		case i >= 0 && bytes.Equal(rest[i][:], si[:]):
 			ok = ok && !strange[s]
-			rest = slices.Delete(rest, i, i+1)
+			copy(rest[1:], rest[:i]) // i is mostly 0, and rest can be long
+			rest = rest[1:]
 		default:
 			j := slices.IndexFunc(rest, func(x abi.Siginfo) bool { return bytes.Equal(x[:], si[:]) })
 			if j >= 0 {

@@ -4,6 +4,7 @@ import (
 	"encoding/binary"
 	"fmt"
 	"os/exec"
+	"slices"
 	"syscall"
 	"testing"
 
@@ -44,12 +45,12 @@ func TestInOrder(t *testing.T) {
 	}
 }
 
-// TestRequeueLosesNoSignal: all saved and all newer signals are pending afterwards, also if they are
-// too many to be sorted in one batch.
+// TestRequeueLosesNoSignal: all saved and all newer signals are pending afterwards in their order, also if
+// they are too many to be sorted in one batch.
 func TestRequeueLosesNoSignal(t *testing.T) {
 	feature.Need(t, feature.Unfiltered)
 	const sig, siQueue = 40, 0xffffffff
-	for _, c := range []struct{ saved, newer int }{{20, 6}, {2000, 600}, {1, 1500}, {3100, 10}} {
+	for _, c := range []struct{ saved, newer int }{{20, 6}, {2000, 600}, {1, 1500}, {3100, 10}, {10, 3100}} {
 		cmd := exec.Command("env", fmt.Sprintf("--block-signal=%d", sig), "sh", "-c", "echo ready; while :; do :; done")
 		ready(t, cmd)
 		saved := make([]abi.Siginfo, c.saved)
@@ -85,6 +86,8 @@ func TestRequeueLosesNoSignal(t *testing.T) {
 		})
 		if err != nil || len(pending) != c.saved+c.newer {
 			t.Errorf("%d saved and %d newer signals: %d are pending (%v)", c.saved, c.newer, len(pending), err)
+		} else if !slices.Equal(pending[:c.saved], saved) {
+			t.Errorf("%d saved and %d newer signals: a newer one has overtaken", c.saved, c.newer)
 		}
 		// Until it is reaped, its signals count against the user's RLIMIT_SIGPENDING.
 		_, _ = cmd.Process.Kill(), cmd.Wait()
