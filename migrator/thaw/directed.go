@@ -13,10 +13,10 @@ import (
 // Directed reports whether a signal was sent to thread tid of shadow pid alone, and not to the
 // whole process. The thread has received that signal. The siginfo shows the answer only for tgkill.
 // For POSIX timers and descriptors, Directed asks the kernel. The kernel has no answer for a queued
-// signal (SI_QUEUE). Such a signal counts as directed if the first thread would have received a
-// signal for the whole process. It does not if another process has sent it and the thread blocked it
-// in its last call: it could then wait for ever, and sigqueue(3) cannot name a thread. That mask may
-// be outdated, so the host and image.Process.AddSignal still give the signal to that thread if it accepts it.
+// signal (SI_QUEUE). One from another process never counts as directed: sigqueue(3) cannot name a thread,
+// and the signal would be lost if that thread blocked it and ended. The host and image.Process.AddSignal
+// still give it to that thread if it accepts it. One from the process itself counts as directed if the
+// first thread would have received a signal for the whole process.
 func Directed(pid, tid int, g *region.Region, si *abi.Siginfo) bool {
 	fd, ready := si.ReadyFD()
 	switch code := si.Code(); {
@@ -27,11 +27,7 @@ func Directed(pid, tid int, g *region.Region, si *abi.Siginfo) bool {
 	case ready:
 		return ownedByThread(pid, fd)
 	case code == abi.SIQueue && tid != pid:
-		bit := abi.SigBit(si.Signo())
-		if si.Sender() != procfs.Default.Inner(pid) && slotOf(g, tid, func(s *stub.Slot) bool { return s.Mask&bit != 0 }) {
-			return false
-		}
-		return passedBy(pid, tid, g, bit)
+		return si.Sender() == procfs.Default.Inner(pid) && passedBy(pid, tid, g, abi.SigBit(si.Signo()))
 	}
 	return false
 }
