@@ -19,6 +19,15 @@ func PendingError(f *os.File) (e Errno, err error) {
 	return Errno(n), err
 }
 
+// Blocks reports whether the file f lacks O_NONBLOCK.
+func Blocks(f *os.File) (yes bool, err error) {
+	var flags int
+	if cerr := control(f, func(fd int) { flags, err = unix.FcntlInt(uintptr(fd), unix.F_GETFL, 0) }); cerr != nil {
+		return false, cerr
+	}
+	return flags&unix.O_NONBLOCK == 0, err
+}
+
 // Socket has SO_DOMAIN, SO_TYPE and SO_RCVLOWAT of a socket.
 type Socket struct{ Domain, Type, LowWater uint64 }
 

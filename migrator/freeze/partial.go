@@ -39,8 +39,12 @@ func CarryOn(p *tracer.Process) (err error) {
 	return err
 }
 
-// Shortened reports whether ret, the result of recvmmsg, counts fewer messages than args requested.
-func Shortened(ret int64, args [6]uint64) bool { return ret > 0 && uint64(ret) < args[2] }
+// Shortened reports whether a stop may have ended a recvmmsg with the result ret: it has fewer messages than
+// args requested, and would have waited for the others.
+func Shortened(ret int64, args [6]uint64) bool {
+	const dontWait, waitForOne = 0x40, 0x10000
+	return ret > 0 && uint64(ret) < args[2] && args[3]&(dontWait|waitForOne) == 0
+}
 
 // Forgive clears the pending error of socket fd in the process of pidfd. If a stop ends recvmmsg
 // after its first message, the kernel stores the restart code as that error. The next call on the
@@ -52,6 +56,9 @@ func Forgive(pidfd *os.File, fd int) (errno kern.Errno, err error) {
 		return 0, err
 	}
 	defer f.Close()
+	if waits, err := kern.Blocks(f); err != nil || !waits { // the error is the program's own
+		return 0, err
+	}
 	if errno, err = kern.PendingError(f); err != nil || abi.IsRestart(-int64(errno)) {
 		return 0, err
 	}

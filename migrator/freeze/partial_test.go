@@ -10,6 +10,7 @@ import (
 	"testing"
 
 	"mosix/internal/feature"
+	"mosix/internal/kern"
 	"mosix/internal/stub"
 	"mosix/internal/tracer"
 )
@@ -60,5 +61,31 @@ func TestStopsCutNoWrite(t *testing.T) {
 	_, err = io.Copy(&got, out)
 	if err = errors.Join(err, c.Wait()); err != nil || !bytes.Equal(got.Bytes(), counting()) {
 		t.Errorf("the writer ended with %v; %d bytes have come", err, got.Len())
+	}
+}
+
+// TestOwnErrorOfSocketStays: a recvmmsg that does not wait is short by itself, so its socket's error is the program's.
+func TestOwnErrorOfSocketStays(t *testing.T) {
+	for flags, want := range map[uint64]bool{0: true, syscall.MSG_DONTWAIT: false, syscall.MSG_WAITFORONE: false} {
+		if got := Shortened(1, [6]uint64{2: 8, 3: flags}); got != want {
+			t.Errorf("with flags %#x, a stop may have ended the call: %v", flags, got)
+		}
+	}
+	fds, err := syscall.Socketpair(syscall.AF_UNIX, syscall.SOCK_SEQPACKET|syscall.SOCK_NONBLOCK|syscall.SOCK_CLOEXEC, 0)
+	if err != nil {
+		t.Fatal(err)
+	}
+	own, peer := os.NewFile(uintptr(fds[0]), "own"), os.NewFile(uintptr(fds[1]), "peer")
+	defer own.Close()
+	_, err = own.WriteString("unread")
+	self, err2 := kern.PidfdOpen(os.Getpid())
+	if err := errors.Join(err, err2, peer.Close()); err != nil {
+		t.Fatal(err)
+	}
+	defer self.Close()
+	_, err = Forgive(self, fds[0])
+	pending, err2 := kern.PendingError(own)
+	if err := errors.Join(err, err2); err != nil || pending != syscall.ECONNRESET {
+		t.Errorf("the pending error is %v: %v", pending, err)
 	}
 }
