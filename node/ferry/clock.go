@@ -61,21 +61,30 @@ func coarseLate() int64 {
 	return max(now-kern.Now(kern.ClockMonotonicCoarse), 0)
 }
 
-// longestWait is the longest time that awaitClocks delays a process. It covers the drift of several
-// days on a host whose clock is a few ppm too fast.
-const longestWait = time.Second
+// longestWait returns how long awaitClocks may delay the family f, if CLOCK_MONOTONIC is now here. It covers
+// the drift of weeks. A larger lead comes from a sleep of home, and no process can wait for that. If only
+// CLOCK_REALTIME is far ahead, it was set back at home, which the process must see.
+func longestWait(f *image.Family, now int64) time.Duration {
+	const mostDrift = time.Minute
+	lead := time.Duration(f.Members[0].Clocks[0] - now)
+	if lead < 0 || lead > mostDrift {
+		lead = 0
+	}
+	return lead + time.Second
+}
 
 // awaitClocks delays a process that is about to run here until its clocks have reached their values
 // at the freeze. The clocks of two machines run at slightly different speeds, and the offsets of a
 // time namespace cannot be changed later. The coarse clocks of two kernels also tick at different
 // moments. late is wire.CommitBody.Late.
 func (e *Env) awaitClocks(f *image.Family, c thaw.Clocks, late [3]int64) {
+	longest := longestWait(f, e.readings(c)[0])
 	for t0 := time.Now(); ; {
 		now := e.readings(c)
 		wait := behind(f, late, now, coarseLate())
 		held := time.Since(t0)
-		if left := longestWait - held; wait > left {
-			e.Log.Warn("a clock of the process steps back: it was further ahead on the other node than a move may wait", "process", f.Process, "ahead", wait, "held", longestWait)
+		if left := longest - held; wait > left {
+			e.Log.Warn("a clock of the process steps back: a node has slept, or home's clock was set back", "process", f.Process, "ahead", wait, "held", longest)
 			time.Sleep(left)
 			return
 		}

@@ -36,6 +36,17 @@ func TestBehind(t *testing.T) {
 	}
 }
 
+// TestLongestWait: a process waits for the whole drift of its host's clock, but not for a night's sleep of its home.
+func TestLongestWait(t *testing.T) {
+	const now, s = 24 * time.Hour, time.Second
+	for lead, want := range map[time.Duration]time.Duration{-5 * s: s, 0: s, 4 * s: 5 * s, 8 * time.Hour: s} {
+		f := &image.Family{Members: []image.Process{{Clocks: [3]int64{int64(now + lead)}}}}
+		if got := longestWait(f, int64(now)); got != want {
+			t.Errorf("with a lead of %v it waits up to %v, want %v", lead, got, want)
+		}
+	}
+}
+
 // TestOffsets: an earlier move helps one whose answers are late, but does not spoil one that is as exact.
 func TestOffsets(t *testing.T) {
 	const ms, s = time.Millisecond, time.Second
