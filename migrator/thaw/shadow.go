@@ -5,10 +5,12 @@ import (
 	"fmt"
 	"os"
 	"slices"
+	"sync"
 	"sync/atomic"
 	"time"
 
 	"mosix/internal/abi"
+	"mosix/internal/fault"
 	"mosix/internal/image"
 	"mosix/internal/kern"
 	"mosix/internal/mem"
@@ -157,6 +159,9 @@ func Fill(p *tracer.Process, m *image.Process, shelf *pages.Shelf, known Memory)
 // RLIMIT_SIGPENDING was too low for all pending signals.
 var ErrTooManySignals = errors.New("more signals wait for the process than RLIMIT_SIGPENDING allows its user; some are lost")
 
+// AtRequeued is the fault point at which Back has queued the signals, and the threads still rest.
+var AtRequeued = fault.Register("restore-after-signals")
+
 // Back restores the process in its stopped shadow from image f, and lets it run. It ends a
 // homecoming or an aborted move. The caller must have restored the memory. If kin is nil, the
 // stored CPU time of the children is unchanged. follower may be nil.
@@ -198,7 +203,8 @@ func Back(p *tracer.Process, f *image.Family, kin Kin, follower tracer.Follower)
 	owns := map[int]abi.Regs{}
 	var tooMany error // set if signals are lost because of RLIMIT_SIGPENDING
 	defer kern.LiftLimit(p.PID, kern.LimitSigpending)()
-	narrow := l.Roomy() // LiftLimit needs CAP_SYS_RESOURCE
+	narrow := sync.OnceFunc(l.Roomy()) // LiftLimit needs CAP_SYS_RESOURCE
+	defer narrow()
 	var children *Children
 	if kin != nil {
 		children = kin.Children()
@@ -236,6 +242,9 @@ func Back(p *tracer.Process, f *image.Family, kin Kin, follower tracer.Follower)
 	if err := l.Requeue(rewindTimers(l, waits.own[l.TID]), rewindTimers(l, waits.shared)); errors.Is(err, kern.EAGAIN) {
 		tooMany = err
 	} else if err != nil {
+		return err
+	}
+	if err := AtRequeued.Hit(); err != nil {
 		return err
 	}
 	if err := p.Follow(follower); err != nil {

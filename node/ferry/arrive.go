@@ -254,20 +254,6 @@ func within(rs []mem.Range, data []byte, some []mem.Range) (out []mem.Range, kep
 	return out, kept
 }
 
-// restore lets the process run again in its stopped shadow. Lost signals are logged, and are not an
-// error.
-func (env *Env) restore(p *tracer.Process, f *image.Family, kin thaw.Kin, follower tracer.Follower) error {
-	err := thaw.Back(p, f, kin, follower)
-	if errors.Is(err, thaw.ErrTooManySignals) {
-		env.Log.Warn("process is home; some signals that were queued for it are lost", "process", f.Process, "err", err)
-		return nil
-	}
-	if err != nil && !tracer.IsKilled(p.PID) {
-		env.Log.Error("a process is home, but a part of its state could not be restored", "process", f.Process, "err", err)
-	}
-	return err
-}
-
 // without returns the ranges rs and their bytes, except for the parts in fixed.
 func without(rs []mem.Range, data []byte, fixed []mem.Range) ([]mem.Range, []byte) {
 	if !slices.ContainsFunc(rs, func(r mem.Range) bool { return len(mem.Within(fixed, r)) > 0 }) {
