@@ -84,6 +84,9 @@ func PlainFutex(args [6]uint64) (timed, ok bool) {
 	return false, false
 }
 
+// IsRelativeWait reports whether a futex call waits for a duration, and not until a time.
+func IsRelativeWait(args [6]uint64) bool { return futexOp(args) == futexWait && args[3] != 0 }
+
 // WaitsAtFutex reports whether a call waits at a futex until a signal interrupts it.
 func WaitsAtFutex(nr uint32, args [6]uint64) bool {
 	const futex, waitv, wait = 202, 449, 455

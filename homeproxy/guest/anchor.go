@@ -84,7 +84,13 @@ func (g *Guest) anchoredLocked(c *call, row *homeproxy.Row, args [6]uint64) (s s
 		}
 		return hostend.Proceed, true
 	}
+	if c.Nr == abi.SysMprotect && g.meetsAnchor(mem.Range{Start: mem.Addr(args[0]), End: mem.Addr(args[0] + args[1])}) {
+		return hostend.ComeHome(row.Name), true
+	}
 	if req, ok := g.anchoredFutexLocked(c, args); ok {
+		if homeproxy.IsRelativeWait(args) { // each stop would start its timeout again
+			return hostend.ComeHome(row.Name), true
+		}
 		if c.HasSignal(g.signalsLocked(c.host)) || g.machine.IsInterrupted(c.Call) || g.machine.GoesForSignal() {
 			return hostend.Answer(homeproxy.FutexResult(args, -abi.ERestartNoInt)), true
 		}

@@ -69,7 +69,7 @@ func TestAnchored(t *testing.T) {
 	if err := s.c.Mosixctl("n1", cluster.User1, &e, "explain", fmt.Sprint(s.pid)); err != nil || len(e.Anchors) != 2 || e.Anchors[0].Touches+e.Anchors[1].Touches == 0 {
 		t.Errorf("explain: %v, %+v", err, e.Anchors)
 	}
-	for _, request := range []string{"write", "writev", "readv", "stos 4", "protect", "often 100000", "lock"} {
+	for _, request := range []string{"write", "writev", "readv", "stos 4", "protect", "below", "relative", "often 100000", "lock"} {
 		s.do(request)
 		s.is(api.ProcessHome, request)
 		if request == "lock" {

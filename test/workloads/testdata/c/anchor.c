@@ -170,6 +170,10 @@ int main(void)
 			CHECK(pthread_mutex_unlock(&shared->robust) == 0);
 		else if (!strcmp(word, "protect"))
 			CHECK(mprotect(shared, PAGE, rw) == 0);
+		else if (!strcmp(word, "below"))
+			CHECK(mprotect(pages, 2 * PAGE, rw) == 0);
+		else if (!strcmp(word, "relative"))
+			CHECK(syscall(SYS_futex, &shared->never, FUTEX_WAIT, 0, &(struct timespec){0, 1000000}) == -1 && errno == ETIMEDOUT);
 		else if (!strcmp(word, "unmap"))
 			CHECK(munmap(pages + PAGE, 32) == 0);
 		else if (!strcmp(word, "fork")) {
