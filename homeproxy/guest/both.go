@@ -144,9 +144,10 @@ func (g *Guest) signalLocked(c *call, row *homeproxy.Row, tgid id.HomePID, to ho
 		return hostend.ComeHome(row.Name)
 	case !valid:
 		return hostend.Proceed
-	case sig >= abi.FirstRealTime && g.status.hasBacklog(g.PID, c.host):
-		return hostend.ComeHome("many pending signals")
+	case sig >= abi.FirstRealTime && g.status.hasBacklog(g.PID, c.host, 0):
+		return hostend.ComeHome(manySignals)
 	}
+	c.WrongUID = !g.showsUID && (c.Nr == abi.SysTgkill || c.Nr == abi.SysTkill)
 	return g.machine.Kill(c.Call, to, sig, func() (abi.Siginfo, bool) { return g.infoLocked(c, sig) }, func() step { return g.forwardLocked(c) })
 }
 

@@ -25,6 +25,9 @@ func (g *Guest) Signal(b wire.SignalBody) {
 	g.Step(func(m *hostend.Machine) {
 		g.table.Forget()
 		m.Signal(b, g.dumpsLocked(b.Info.Signo()))
+		if b.Info.Signo() >= abi.FirstRealTime && g.status.hasBacklog(g.PID, g.PID, m.Waiting()) {
+			m.GoHome(manySignals)
+		}
 	})
 }
 

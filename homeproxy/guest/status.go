@@ -66,11 +66,15 @@ func (s *statusFiles) hasRoom(pid, host int) bool {
 	return queued < limit
 }
 
-// hasBacklog reports whether so many signals are pending that the guest must not add to them here. Each copy
-// reads them all. At half of the limit, a homecoming can still sort them before a few hundred later signals.
-func (s *statusFiles) hasBacklog(pid, host int) bool {
+// manySignals is the reason for the move home of a guest with a backlog.
+const manySignals = "many pending signals"
+
+// hasBacklog reports whether so many signals are pending, or coming from home, that the guest must not get more
+// here. Each copy reads them all. At half of image.MostPending, a homecoming can still sort them before a few
+// hundred later signals.
+func (s *statusFiles) hasBacklog(pid, host, coming int) bool {
 	queued, _ := s.sigQ(pid, host)
-	return queued >= image.MostPending/2
+	return queued+uint64(coming) >= image.MostPending/2
 }
 
 func fromStart(f *os.File, buf []byte) []byte {

@@ -98,6 +98,9 @@ func (in *inbox) isEmpty() bool { return len(in.waiting)+len(in.entering) == 0 }
 // Heard returns the number of the last signal from home.
 func (m *Machine) Heard() uint64 { return m.heard }
 
+// Waiting returns how many signals the tracer has not begun to queue.
+func (m *Machine) Waiting() int { return len(m.waiting) }
+
 // GoesForSignal reports whether the guest goes home to get a signal there. It makes no more calls, once its
 // clones are finished.
 func (m *Machine) GoesForSignal() bool {

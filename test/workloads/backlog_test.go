@@ -42,6 +42,13 @@ func TestSignalBacklog(t *testing.T) {
 			t.Errorf("%s, %v", out, err)
 		}
 	})
+	t.Run("another process signals a guest", func(t *testing.T) {
+		s := startAfter(t, c, "backlog", fmt.Sprint("sender ", 5*image.MostPending))
+		s.move("n2")
+		s.do("flood")
+		s.is(api.ProcessHome, "the signals")
+		s.do("take")
+	})
 	for _, whom := range []string{"process", "thread"} {
 		t.Run("a guest signals its "+whom, func(t *testing.T) {
 			s := startAfter(t, c, "backlog", "take")
