@@ -2,6 +2,7 @@ package guest
 
 import (
 	"cmp"
+	"fmt"
 	"time"
 
 	"mosix/homeproxy"
@@ -64,7 +65,7 @@ const accountRoom = stub.ScratchSize / stub.MaxMembers &^ 7
 // openAccount begins the account from the image m. If m is nil, it reads the account that an
 // earlier agent has stored in the keeper's scratch area, which no guest can reach. The area has room
 // for a limited number of threads. The CPU clocks of any further threads go back when a new agent takes over.
-func (g *Guest) openAccount(m *image.Process) {
+func (g *Guest) openAccount(m *image.Process) error {
 	g.used = account{threads: map[id.HomePID]image.Usage{}, lastReported: map[id.HomePID]image.Usage{}, home: map[id.HomePID]homeCount{}}
 	b := g.Den.Keeper.Scratch()[g.entry*accountRoom:][:accountRoom]
 	at := 0
@@ -109,13 +110,14 @@ func (g *Guest) openAccount(m *image.Process) {
 		g.adoptHostCounts()
 	}
 	if m != nil && len(m.Threads) > 0 {
-		g.limitCPU(m.Limits[kern.LimitCPU][0], m.Limits[kern.LimitCPU][1])
+		return g.limitCPU(m.Limits[kern.LimitCPU][0], m.Limits[kern.LimitCPU][1])
 	}
+	return nil
 }
 
 // limitCPU sets the guest's RLIMIT_CPU to the unused part of the limit, because the host's kernel
 // counts from 0.
-func (g *Guest) limitCPU(soft, hard uint64) {
+func (g *Guest) limitCPU(soft, hard uint64) error {
 	used := (g.used.atHome + g.used.before.Run) / 1e9
 	rest := func(limit uint64) uint64 {
 		switch {
@@ -126,9 +128,19 @@ func (g *Guest) limitCPU(soft, hard uint64) {
 		}
 		return limit - used
 	}
-	if err := kern.SetLimit(g.PID, kern.LimitCPU, rest(soft), rest(hard)); err != nil && !kern.IsGone(err) {
-		g.log.Warn("cannot set a guest's limit of CPU time", "process", g.Process, "err", err)
+	return g.applyLimit(kern.LimitCPU, rest(soft), rest(hard))
+}
+
+// applyLimit sets a resource limit of the guest. It fails if the guest's hard limit on this host is below soft.
+func (g *Guest) applyLimit(what int, soft, hard uint64) error {
+	if err := kern.SetLimit(g.PID, what, soft, hard); err != nil {
+		return err
 	}
+	limits, err := procfs.Default.Limits(g.PID)
+	if err == nil && limits[what].Soft < soft { // an error means that the guest has ended
+		return fmt.Errorf("this node allows only %d for resource limit %d, and not %d", limits[what].Soft, what, soft)
+	}
+	return nil
 }
 
 // Charge stores the CPU time used away from home in m, the image of the leaving guest.
@@ -316,9 +328,10 @@ func (g *Guest) setLimitLocked(c *call, what uint32, at uint64) {
 			continue
 		}
 		soft, hard := le.Uint64(b.Data), le.Uint64(b.Data[8:])
+		var err error
 		switch what {
 		case kern.LimitCPU:
-			g.limitCPU(soft, hard)
+			err = g.limitCPU(soft, hard)
 		case kern.LimitCore:
 			if soft > 0 && (!g.cores || g.adopted) {
 				// A core file needs the agent's fault handler (see thaw.Refault). Only a move from
@@ -328,9 +341,10 @@ func (g *Guest) setLimitLocked(c *call, what uint32, at uint64) {
 			g.cores = soft > 0 || g.Sandbox.isInit()
 		case kern.LimitData, kern.LimitStack, kern.LimitMemlock, kern.LimitAS, kern.LimitSigpending:
 			soft, hard = thaw.LimitAway(int(what), soft, hard, g.Region)
-			if err := kern.SetLimit(g.PID, int(what), soft, hard); err != nil && !kern.IsGone(err) {
-				g.log.Warn("cannot apply a guest's own setrlimit call on this host", "process", g.Process, "err", err)
-			}
+			err = g.applyLimit(int(what), soft, hard)
+		}
+		if err != nil && !kern.IsGone(err) {
+			c.Homeward = "this node refuses its new resource limit"
 		}
 	}
 }

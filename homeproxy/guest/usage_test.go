@@ -1,11 +1,14 @@
 package guest
 
 import (
+	"os/exec"
 	"testing"
 
 	"mosix/homeproxy"
+	"mosix/homeproxy/hostend"
 	"mosix/internal/id"
 	"mosix/internal/image"
+	"mosix/internal/kern"
 )
 
 // TestClocksOfCPUTime: which clocks count CPU time, and whose.
@@ -49,5 +52,29 @@ func TestWhereUsageIsRead(t *testing.T) {
 	res := homeproxy.Result{Out: []homeproxy.Blob{{Addr: 4096, Data: make([]byte, 16)}}}
 	if written(&res, 4096, 16) == nil || written(&res, 4096, 32) != nil || written(&res, 4112, 16) != nil {
 		t.Error("the output is found where it is not, or not where it is")
+	}
+}
+
+// TestLimitThatHostRefuses: home has accepted a limit. If the guest cannot get it, the process goes home.
+func TestLimitThatHostRefuses(t *testing.T) {
+	const hostsHard, at = 1000, 4096
+	cmd := exec.Command("sleep", "600")
+	if err := cmd.Start(); err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { _, _ = cmd.Process.Kill(), cmd.Wait() }) // its status is that of the kill
+	g := &Guest{PID: cmd.Process.Pid}
+	for _, what := range []uint32{kern.LimitCPU, kern.LimitMemlock} {
+		if err := kern.SetLimit(g.PID, int(what), hostsHard, hostsHard); err != nil {
+			t.Fatal(err)
+		}
+		for _, soft := range []uint64{hostsHard, hostsHard + 1} {
+			limit := le.AppendUint64(le.AppendUint64(nil, soft), 2*hostsHard)
+			c := &call{Call: &hostend.Call{Request: homeproxy.Request{In: []homeproxy.Blob{{Addr: at, Data: limit}}}}}
+			g.setLimitLocked(c, what, at)
+			if goes := c.Homeward != ""; goes != (soft > hostsHard) {
+				t.Errorf("with limit %d at %d, it goes home: %v", what, soft, goes)
+			}
+		}
 	}
 }
