@@ -78,12 +78,11 @@ func (m *outward) plant(t *outMember) error {
 		m.env.Log.Info("cannot track pages that are filled by O_DIRECT reads; moving by stop-and-copy", "process", t.id)
 		m.plan.Limit = 0
 	}
-	if m.plan.Limit > 0 && !l.Allows(abi.SysUserfaultfd) { // no thread of the program may get at that descriptor
+	if m.plan.Limit > 0 {
+		// No thread may change an area while it is registered, or get at the userfaultfd.
 		if err := t.Stop(); err != nil {
 			return err
 		}
-	}
-	if m.plan.Limit > 0 {
 		if err := t.copy.Track(l); err != nil {
 			m.env.Log.Info("cannot track written pages; moving by stop-and-copy", "process", t.id, "err", err)
 			m.plan.Limit = 0

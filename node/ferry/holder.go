@@ -113,20 +113,18 @@ func (h *Holder) StopLeader() (*tracer.Thread, error) {
 	return l, checkFilter(l)
 }
 
-// Interrupt implements snapshot.Subject.
+// Interrupt implements snapshot.Subject. It stops all threads, so that no mremap fails (decision 0022).
+// If some were stopped before, all stay stopped until Resume.
 func (h *Holder) Interrupt(f func() error) error {
-	if h.P.Leader() != nil {
-		return f()
+	braked := len(h.P.Held()) > 0
+	err := h.Stop()
+	if err == nil {
+		err = f()
 	}
-	waits := freeze.Waiting(h.P, []int{h.P.PID})
-	l, err := h.P.Seize(h.P.PID)
-	if err != nil {
+	if braked {
 		return err
 	}
-	h.mend(waits)
-	err = f()
-	h.restartWaits()
-	return errors.Join(err, l.Release())
+	return errors.Join(err, h.Resume())
 }
 
 // Stop stops every thread.

@@ -102,15 +102,6 @@ func (m *member) track() error {
 	return errors.Join(err, m.Resume())
 }
 
-// Interrupt implements snapshot.Subject. It stops all threads, so that no mremap fails (decision 0022).
-func (m *member) Interrupt(f func() error) error {
-	err := m.Stop()
-	if err == nil {
-		err = f()
-	}
-	return errors.Join(err, m.Resume())
-}
-
 // freeze stops all threads, and maps the region.
 func (m *member) freeze() error {
 	pid := m.P.PID
