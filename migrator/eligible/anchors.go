@@ -12,7 +12,9 @@ import (
 // anchored.
 func (f *Facts) Anchors(t *Target) (as []Area) {
 	var along refusals
-	if judgeShared(&along, f); f.Family != nil || len(along.list) == 0 || t != nil && !t.Anchors {
+	judgeShared(&along, f)
+	isPrivate := len(along.list) == 0 && !slices.ContainsFunc(f.Shared, Shared.isOffered)
+	if f.Family != nil || isPrivate || t != nil && !t.Anchors {
 		return nil
 	}
 	mpi := slices.ContainsFunc(f.Areas, func(a Area) bool {
@@ -41,6 +43,9 @@ func (f *Facts) Anchors(t *Target) (as []Area) {
 	}
 	return as
 }
+
+// isOffered reports whether s is a memfd or a removed file that another process can still open, by /proc/PID/fd.
+func (s Shared) isOffered() bool { return s.Kind != SharedFile && s.Writable && s.OwnFD >= 0 }
 
 // Alone returns the facts of the process for a move without its family.
 func (f Facts) Alone() []Facts {

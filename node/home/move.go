@@ -349,6 +349,9 @@ func (h *Home) Members(pid int, o Order, target *eligible.Target) ([]eligible.Fa
 		return nil, err
 	}
 	if alone := fs[0].Alone(); len(alone[0].Anchors(target)) > 0 {
+		if len(fs) == 1 {
+			return alone, nil
+		}
 		away := h.shadows()
 		lasting := func(r image.Refusal) bool { return r.What != eligible.SharedSpace }
 		refusals := append(eligible.JudgeFamily(fs, o.Asker, target), h.JudgeProtection(fs, o)...)

@@ -1,6 +1,7 @@
 package survive
 
 import (
+	"errors"
 	"fmt"
 	"os"
 	"strings"
@@ -9,6 +10,7 @@ import (
 	"mosix/internal/feature"
 	"mosix/migrator/eligible"
 	"mosix/migrator/pages"
+	"mosix/node/ferry"
 	"mosix/test/cluster"
 	"mosix/test/wait"
 )
@@ -97,6 +99,41 @@ call(28, at, size, 21); print(ctypes.string_at(at, size) == b"*" * size) # MADV_
 	if out := s.lose(); out != "True\n" || !s.Hit("n2", pages.ByChecksum.Name()) {
 		t.Errorf("got %q", out)
 	}
+}
+
+// TestAreasAreWatchedInAStop: registering an area while a thread changes it would split it, and make mremap fail.
+// So it happens in the first stop of a move, also for a process with several threads.
+func TestAreasAreWatchedInAStop(t *testing.T) {
+	feature.Need(t, feature.UffdWPAsync, feature.PagemapScan)
+	s := startTrial(t, rawCalls+`
+import threading
+print(); gate("go"); open("/proc/self/maps").close() # comes home
+threading.Thread(target=gate, args=["end"]).start(); reach("ready")
+gate("end"); print("ended")`)
+	s.await("ready")
+	must(t, s.Arm("n1", ferry.AtPlant.Name()+" block"))
+	moved := make(chan error, 1)
+	go func() { moved <- s.send(t.Context(), s.cmd.PID(), "n2") }()
+	must(t, wait.Err("the first stop", func() bool { return s.Hit("n1", ferry.AtPlant.Name()) }))
+	if _, err := s.Shell("n1", cluster.User1, fmt.Sprintf("grep -q ' uw' /proc/%d/smaps", s.cmd.PID())); err != nil {
+		t.Errorf("no area is registered: %v", err)
+	}
+	must(t, errors.Join(s.Disarm("n1"), <-moved, s.touch("end")))
+	if out := s.rest(); out != "ended\n" {
+		t.Errorf("got %q", out)
+	}
+}
+
+// TestMemfdGetsSecondUser: another process opens a guest's memfd by /proc/PID/fd, and sees the guest's store.
+func TestMemfdGetsSecondUser(t *testing.T) {
+	s := startTrial(t, `
+fd = os.memfd_create("x"); os.write(fd, b"old"); m = mmap.mmap(fd, 3); os.dup2(fd, 77)
+print(); gate("go"); m[0] = ord("t"); os.mkdir("stored"); gate("end")`)
+	s.await("stored")
+	if got, err := s.Shell("n1", cluster.User1, fmt.Sprintf("cat /proc/%d/fd/77", s.cmd.PID())); got != "tld" {
+		t.Errorf("the other process reads %q, %v", got, err)
+	}
+	s.lose()
 }
 
 // TestAlertsOutliveTheGuest: each kind of wait reports a new mount, although the guest is lost afterwards.
