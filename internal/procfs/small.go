@@ -270,6 +270,25 @@ func Mapped(ranges []IDRange, outside uint32) bool {
 	return false
 }
 
+// Inside returns the ID that the ranges give to an ID of the reader's namespace, or that ID if they do not map it.
+func Inside(ranges []IDRange, outside uint32) uint32 {
+	for i, r := range ranges {
+		if Mapped(ranges[i:i+1], outside) {
+			return r.Inside + outside - r.Outside
+		}
+	}
+	return outside
+}
+
+// Confinement returns a label of /proc/PID/attr/current, or "" if that label forbids nothing.
+func Confinement(label string) string {
+	label = strings.TrimRight(label, "\n\x00")
+	if label == "unconfined" || label == "kernel" || strings.HasSuffix(label, " (unconfined)") || strings.Contains(label, ":unconfined_") {
+		return ""
+	}
+	return label
+}
+
 // Bits of a personality that change how memory is laid out.
 const (
 	PersonalityMmapPageZero    = 0x0100000

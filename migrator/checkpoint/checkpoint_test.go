@@ -17,6 +17,7 @@ import (
 	"mosix/internal/kern"
 	"mosix/internal/mem"
 	"mosix/internal/pack"
+	"mosix/internal/procfs"
 	"mosix/internal/wire"
 )
 
@@ -247,7 +248,7 @@ func TestAnnouncedFrame(t *testing.T) {
 
 func TestSurplus(t *testing.T) {
 	user := func(uid uint32, label string, filters int, groups ...uint32) *Rights {
-		return &Rights{UID: IDs{Effective: uid}, GID: IDs{Effective: 100}, Groups: groups, Label: confinement(label), Filters: filters}
+		return &Rights{UID: IDs{Effective: uid}, GID: IDs{Effective: 100}, Groups: groups, Label: procfs.Confinement(label), Filters: filters}
 	}
 	for _, c := range []struct {
 		job, own *Rights

@@ -4,7 +4,6 @@ import (
 	"fmt"
 	"reflect"
 	"slices"
-	"strings"
 
 	"mosix/internal/procfs"
 )
@@ -64,16 +63,7 @@ func RightsOf(tid int) (Rights, error) {
 	}
 	label, _ := procfs.Default.Read(tid, "attr", "current") // fails without a security module
 	return Rights{UID: IDs(s.UID), GID: IDs(s.GID), Groups: s.Groups, Caps: Caps(s.Caps), NoNewPrivs: s.NoNewPrivs,
-		Filters: s.Filters, Label: confinement(string(label))}, nil
-}
-
-// confinement returns a label of /proc/PID/attr/current, or "" if that label forbids nothing.
-func confinement(label string) string {
-	label = strings.TrimRight(label, "\n\x00")
-	if label == "unconfined" || label == "kernel" || strings.HasSuffix(label, " (unconfined)") || strings.Contains(label, ":unconfined_") {
-		return ""
-	}
-	return label
+		Filters: s.Filters, Label: procfs.Confinement(string(label))}, nil
 }
 
 // ObeysModes reports whether the modes of files restrict the thread.
