@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"os"
 	"slices"
+	"strconv"
 	"time"
 
 	"mosix/homeproxy/namecache"
@@ -291,7 +292,7 @@ func (n *Names) viewOf(s *Shadow, tid id.HomePID, base string, age uint64, absol
 	if err != nil {
 		return nil, err
 	}
-	rights, err := rightsOf(s.PID, int(tid))
+	rights, err := rightsOf(procfs.Default, s.PID, int(tid))
 	if err != nil {
 		return nil, err
 	}
@@ -368,19 +369,25 @@ type rights struct {
 	plain bool
 }
 
-func rightsOf(pid, tid int) (r rights, err error) {
-	st, err := procfs.Default.TaskStatus(pid, tid)
+// errConfined says that no answer about a name lasts: the kernel reports no change of a security module's rules.
+var errConfined = errors.New("a security module confines the thread")
+
+func rightsOf(fs procfs.FS, pid, tid int) (r rights, err error) {
+	task := "task/" + strconv.Itoa(tid)
+	label, _ := fs.Read(pid, task, "attr", "current") // fails if no security module is active
+	if procfs.Confinement(string(label)) != "" {
+		return r, errConfined
+	}
+	st, err := fs.TaskStatus(pid, tid)
 	if err != nil {
 		return r, err
 	}
 	r.plain = st.UID.Same(st.UID.Real) && st.GID.Same(st.GID.Real) && st.Caps.Permitted == st.Caps.Effective && (st.UID.Real == 0 || st.Caps.Permitted == 0)
-	user, err := os.Readlink(fmt.Sprintf("/proc/%d/task/%d/ns/user", pid, tid))
+	user, err := fs.Link(pid, task, "ns", "user")
 	if err != nil {
 		return r, err
 	}
-	// Add the thread's security label. The read fails if no security module is active.
-	label, _ := os.ReadFile(fmt.Sprintf("/proc/%d/task/%d/attr/current", pid, tid))
-	r.text = fmt.Sprintf("%v %v %v %v %v %s %s", st.UID, st.GID, st.Groups, st.Caps, st.NoNewPrivs, user, label)
+	r.text = fmt.Sprintf("%v %v %v %v %v %s", st.UID, st.GID, st.Groups, st.Caps, st.NoNewPrivs, user)
 	return r, nil
 }
 
