@@ -157,7 +157,7 @@ func (g *Guest) infoLocked(c *call, sig int) (si abi.Siginfo, ok bool) {
 	code := abi.SITkill
 	le.PutUint32(si[8:], uint32(code))
 	le.PutUint32(si[16:], uint32(g.Leader))
-	le.PutUint32(si[20:], g.member().UID)
+	le.PutUint32(si[20:], g.uid)
 	if at, queues := map[uint32]uint64{abi.SysRtSigqueueinfo: c.Args[2], abi.SysRtTgsigqueue: c.Args[3]}[c.Nr]; queues {
 		if n, err := g.ReadMemory(mem.Addr(at), si[:copied]); err != nil || n < copied || si.Code() != abi.SIQueue {
 			return si, false

@@ -27,6 +27,7 @@ type Call struct {
 	Awaits    uint64          // the signals for which rt_sigtimedwait waits
 	OwnMask   *uint64         // the signal mask that a call such as ppoll has as an argument
 	Homeward  string          // why the process goes home before the thread gets its answer
+	WrongUID  bool            // the host's kernel would give the signal that it sends a wrong si_uid
 	continued bool            // the thread is in restart_syscall
 
 	thread    *thread

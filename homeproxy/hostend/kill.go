@@ -35,6 +35,9 @@ func (m *Machine) Kill(c *Call, to Target, sig int, info func() (abi.Siginfo, bo
 	if slices.ContainsFunc(m.threads, harms) && m.process.Signals(c.TID).Caught&bit != 0 {
 		return m.queueOwn(c, to, info)
 	}
+	if c.WrongUID && (m.process.Signals(c.TID).Caught&bit != 0 || m.IsBlocked(to, sig)) { // the program can see its siginfo
+		return m.queueOwn(c, to, info)
+	}
 	m.disturb(to, bit)
 	for _, t := range m.threads {
 		if to.has(t) { // the kernel chooses a thread of the process, and does not say which

@@ -32,7 +32,7 @@ type Clocks struct{ Mono, Boot, Real int64 }
 // Plan describes the process for which Prepare creates a guest.
 type Plan struct {
 	Process id.Process
-	UID     uint32       // of the family's user, at home
+	UID     uint32       // real UID, as the process sees it in its user namespace
 	TIDs    []id.HomePID // all threads, with the leader first
 	VDSO    VDSO
 	Base    mem.Addr // address of the region at home

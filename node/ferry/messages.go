@@ -83,7 +83,7 @@ func DecodeOffer(payload []byte) (Offer, error) {
 
 func encodePlan(p thaw.Plan) []byte {
 	return wire.Encode(wire.PrepareBody{TIDs: p.TIDs, VDSOData: p.VDSO.Data, Base: p.Base, Clocks: [3]int64{p.Clocks.Mono, p.Clocks.Boot, p.Clocks.Real},
-		Limits: p.Limits, VDSOAt: p.VDSO.At, VDSOCode: p.VDSO.Code})
+		Limits: p.Limits, VDSOAt: p.VDSO.At, VDSOCode: p.VDSO.Code, UID: p.UID})
 }
 
 func decodePlan(payload []byte, p *thaw.Plan) error {
@@ -94,7 +94,7 @@ func decodePlan(payload []byte, p *thaw.Plan) error {
 	if len(b.TIDs) == 0 {
 		return errors.New("it has no thread")
 	}
-	p.TIDs, p.Base, p.Limits = b.TIDs, b.Base, b.Limits
+	p.TIDs, p.Base, p.Limits, p.UID = b.TIDs, b.Base, b.Limits, b.UID
 	p.VDSO = thaw.VDSO{Data: b.VDSOData, At: b.VDSOAt, Code: bytes.Clone(b.VDSOCode)}
 	p.Clocks = thaw.Clocks{Mono: b.Clocks[0], Boot: b.Clocks[1], Real: b.Clocks[2]}
 	return p.VDSO.Check()

@@ -201,7 +201,7 @@ func conform(t *testing.T, r *Runner, modes ...Mode) {
 	}
 }
 
-// TestInContainers runs cases as PID 1 and as PID 2, under the seccomp profile of Podman. A case counts if
+// TestInContainers runs cases as PID 1 and as PID 2 with other UIDs than outside, under the seccomp profile of Podman. A case counts if
 // it passes there at home. The level quick takes every sixteenth case. The tables of homeward.go do not
 // apply: the profile refuses some calls, and PID 1 comes home for more.
 func TestInContainers(t *testing.T) {
@@ -209,7 +209,7 @@ func TestInContainers(t *testing.T) {
 	feature.Unless(t, cluster.HasEngines())
 	all := *suite(t)
 	c := cluster.Start(t, lab.Options{Name: "conformance-boxed", Nodes: 3, Bind: all.Files})
-	for i, flags := range []string{"--as-pid-1", ""} {
+	for i, flags := range []string{"--as-pid-1 --uid 7", "--uid 0"} {
 		launcher, err := c.Sandbox("n1", "--proc /proc --tmpfs /tmp --chdir /tmp "+flags)
 		if err != nil {
 			t.Fatal(err)
@@ -217,8 +217,9 @@ func TestInContainers(t *testing.T) {
 		some := all
 		some.Cases = nil
 		for n, c := range all.Cases {
+			isChosen := n%16 == 4*i || c.Name == "tgkill_of_oneself" // it checks si_uid
 			// One case gives mosixctl a PID of its own namespace.
-			if (n%16 == 4*i || os.Getenv(levelEnv) == "full" || os.Getenv(onlyEnv) != "") && c.Name != "wait_with_a_blocked_signal" {
+			if (isChosen || os.Getenv(levelEnv) == "full" || os.Getenv(onlyEnv) != "") && c.Name != "wait_with_a_blocked_signal" {
 				some.Cases = append(some.Cases, c)
 			}
 		}
