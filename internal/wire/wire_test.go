@@ -74,7 +74,7 @@ var bodies = map[Type]func([]byte) (body any, again []byte, err error){
 	Accept: none, Ping: none, RoundEnd: none, RoundAck: none, Ready: none, Running: none, Beat: as[BeatBody], Resume: as[ResumeBody], Recall: as[RecallBody], Held: none, Kill: none, Pends: none,
 	Copy: none, Cut: as[CutBody], Copied: as[CopiedBody], WantCopy: none, Unprotect: none, AskTurn: none, Turn: none, AskLasts: as[LastsBody], Lasts: as[LastsBody],
 	Pages: func(b []byte) (any, []byte, error) { return len(b), b, nil }, // package pages reads them
-	Patch: as[PatchBody], AskDrop: none, MayDrop: none, Delivered: as[DeliveredBody],
+	Patch: as[PatchBody], Delivered: as[DeliveredBody],
 	Final: func(b []byte) (any, []byte, error) {
 		f, err := image.Decode(b)
 		if err != nil {

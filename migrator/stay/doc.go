@@ -37,9 +37,8 @@
 //  5. When the owner's time is up, the driver cancels the order. The host kills the guest, and
 //     reports that. Home takes over, after the report or after a silence.
 //
-// The host does not kill a guest that it knows to have no copy, nor one for which it has sent MayDrop.
-// Such a guest gets two attempts without a time limit. Home gives a valid copy up only after that
-// frame: see consent.go.
+// The host does not kill a guest that it knows to have no copy. Such a guest gets two attempts
+// without a time limit. Home never gives a valid copy up, so the host can rely on it while the link is down.
 //
 // # The link fails after Commit
 //

@@ -31,8 +31,6 @@ type (
 	}
 	// SendTurn lets a large copy begin.
 	SendTurn struct{ Conn Conn }
-	// SendAskDrop asks the host whether home may drop the copy.
-	SendAskDrop struct{ Conn Conn }
 	// SendUnprotect tells the host that home keeps no copy.
 	SendUnprotect struct{ Conn Conn }
 	// BreakOff makes the homecoming of an Offer fail. A Gentle one spares a guest that is frozen.
@@ -71,15 +69,16 @@ type (
 	FreeMemory struct{ Hide bool }
 	// DropCopy deletes the copy, and lets the held calls pass. CopyDropped follows.
 	DropCopy struct{}
-	// WarnNoCopy tells the user that the process would now be lost with its host. Why is a sentence.
-	WarnNoCopy struct{ Why string }
-	// WarnShortage tells the user that a takeover waits for memory.
-	WarnShortage struct{ Bytes uint64 }
+	// CallHome gives a Patient Recall for a process that has lost its copy. Why is a sentence.
+	CallHome struct{ Why string }
+	// WarnShortage tells the user that a takeover or a copy waits for memory.
+	WarnShortage struct{ Shortage }
 	// TakeOver rebuilds the process from its copy. Rebuilt and Restored follow, or TakeoverFailed.
 	// Why is "" if the host has been silent since Heard.
 	TakeOver struct {
-		Why   string
-		Heard Time
+		Why       string
+		Heard     Time
+		Overdraws bool // home lacks the memory, but an urgent signal must not wait
 	}
 	// Resume lets the process continue from the image in its region. Restored follows.
 	Resume struct{}
@@ -97,7 +96,6 @@ func (Wake) homeTask()          {}
 func (Record) homeTask()        {}
 func (SendRecall) homeTask()    {}
 func (SendTurn) homeTask()      {}
-func (SendAskDrop) homeTask()   {}
 func (SendUnprotect) homeTask() {}
 func (BreakOff) homeTask()      {}
 func (Inquire) homeTask()       {}
@@ -110,7 +108,7 @@ func (Disconnect) homeTask()    {}
 func (Examine) homeTask()       {}
 func (FreeMemory) homeTask()    {}
 func (DropCopy) homeTask()      {}
-func (WarnNoCopy) homeTask()    {}
+func (CallHome) homeTask()      {}
 func (WarnShortage) homeTask()  {}
 func (TakeOver) homeTask()      {}
 func (Resume) homeTask()        {}

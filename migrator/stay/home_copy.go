@@ -1,7 +1,6 @@
 package stay
 
 import (
-	"cmp"
 	"time"
 
 	"mosix/balancer/budget"
@@ -13,13 +12,12 @@ type copyState uint8
 const (
 	copyNone     copyState = iota
 	copyValid              // each new copy replaces the last one as a whole
-	copyUnwanted           // still valid, until neither the host nor a move relies on it
 	copyLost               // invalid; DropCopy waits for the end of the move
 	copyDropping           // the driver performs DropCopy
 	copyDropped
 )
 
-func (p *process) isProtected() bool { return p.copy == copyValid || p.copy == copyUnwanted }
+func (p *process) isProtected() bool { return p.copy == copyValid }
 
 func (p *process) takesCopies() bool { return p.isProtected() && p.phase == Away }
 
@@ -34,26 +32,13 @@ func (e CopyArrives) atHome(p *process) error {
 	return nil
 }
 
-// GiveUpCopy asks to end the protection, although the copy is valid. Why is a sentence. It is
-// refused if a takeover needs the copy.
-type GiveUpCopy struct{ Why string }
-
-func (e GiveUpCopy) atHome(p *process) error {
-	if p.copy != copyValid || p.isTakeoverDue() {
-		return ErrCopy
-	}
-	p.copy = copyUnwanted
-	p.whyNone = e.Why
-	return nil
-}
-
 // CopyLost says that an error has made the copy invalid. Why is a sentence.
 type CopyLost struct{ Why string }
 
 func (e CopyLost) atHome(p *process) error {
 	if p.isProtected() {
 		p.copy = copyLost
-		p.whyNone = cmp.Or(p.whyNone, e.Why)
+		p.whyNone = e.Why
 		p.takeover.why = "" // only a homecoming can save it now
 	}
 	return nil
@@ -74,8 +59,7 @@ func (e WriteFailed) atHome(p *process) error {
 }
 
 func (p *process) dropCopyIfDue() {
-	due := p.copy == copyLost || p.copy == copyUnwanted && !p.mayNeedCopy()
-	if due && p.isOpen() {
+	if p.copy == copyLost && p.isOpen() {
 		p.copy = copyDropping
 		p.do(DropCopy{})
 	}
@@ -87,7 +71,7 @@ type CopyDropped struct{ Shadow Life }
 func (e CopyDropped) atHome(p *process) error {
 	p.copy = copyDropped
 	if e.Shadow == Alive {
-		p.do(WarnNoCopy{p.whyNone})
+		p.do(CallHome{p.whyNone})
 	}
 	if p.link.serving != 0 {
 		p.do(SendUnprotect{p.link.serving})

@@ -22,7 +22,6 @@ const (
 type silence struct {
 	heard     Time // the last frame about the guest
 	urged     Time // the first urgent signal since then, or 0
-	everUrged bool
 	roundTrip time.Duration
 	// found lasts until the next frame. Gossip can find a host alive before its guest has attached.
 	found bool
@@ -53,7 +52,6 @@ func (p *process) hear() {
 type Urged struct{}
 
 func (Urged) atHome(p *process) error {
-	p.silence.everUrged = true
 	p.awaitAnswer()
 	p.examineIfInDoubt()
 	return nil
@@ -114,8 +112,7 @@ type Examined struct {
 	Freezer   bool // its control group is frozen, so the shadow can do nothing
 	Locks     bool // it has a file lock
 	CopiedAt  Time
-	Fatal     int  // an unconfirmed urgent signal whose default action would end the process, or 0
-	Need      Need // of a takeover
+	Need      Need // of a takeover; its signals are set for each process
 }
 
 func (e Examined) atHome(p *process) error {
@@ -137,14 +134,18 @@ func (e Examined) atHome(p *process) error {
 	case !p.isOpen(): // the end of the move examines it again
 	case !p.hasLease():
 		p.expire()
-	case e.Fatal != 0 && p.silence.urged != 0 && p.outage() != nil:
-		p.change(Ending)
-		p.disconnect()
-		p.do(EndBySignal{e.Fatal})
+	case e.Need.Fatal != 0 && p.silence.urged != 0 && p.outage() != nil:
+		p.endBySignal(e.Need.Fatal)
 	default:
 		p.inquire(e.HostAlive)
 	}
 	return nil
+}
+
+func (p *process) endBySignal(signal int) {
+	p.change(Ending)
+	p.disconnect()
+	p.do(EndBySignal{signal})
 }
 
 func (p *process) isSilent(e Examined) bool {

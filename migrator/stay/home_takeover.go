@@ -51,21 +51,28 @@ func (p *process) takeOver(e Examined) {
 		p.do(BreakOff{Offer: p.homecoming.Order})
 		return
 	}
-	if !p.promise(e.Need) { // the phase stays, so a host that answers again keeps its guest
+	short := !p.m.promises.leave(e.Need, p.m.now)
+	if short && e.Need.Fatal != 0 {
+		t.lacks = 0
+		p.endBySignal(e.Need.Fatal)
+		return
+	}
+	if short && !e.Need.Urgent { // the phase stays, so a host that answers again keeps its guest
 		t.lacks = e.Need.Bytes
 		if !t.warned {
 			t.warned = true
-			p.do(WarnShortage{t.lacks})
+			p.do(WarnShortage{Shortage{Bytes: t.lacks, Takeover: true}})
 		}
 		return
 	}
+	p.promise(e.Need.Bytes)
 	if p.phase != TakingOver {
 		p.change(TakingOver)
 	}
 	t.lacks = 0
 	t.running = true
 	p.disconnect()
-	p.do(TakeOver{Why: t.why, Heard: p.silence.heard})
+	p.do(TakeOver{Why: t.why, Heard: p.silence.heard, Overdraws: short})
 }
 
 // Rebuilt says that the shadow has the memory of the copy, and the region its image.

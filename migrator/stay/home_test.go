@@ -199,7 +199,7 @@ func TestUrgentSignal(t *testing.T) {
 	s := atHome(t)
 	s.settle(protected, a)
 	s.settle(bare, b)
-	s.facts.Fatal = 2
+	s.facts.Need.Fatal = 2
 	s.on(a, Urged{})
 	s.on(b, Urged{})
 	s.pass(second)
@@ -278,12 +278,12 @@ func TestReservations(t *testing.T) {
 func TestCopyOutlastsHomecoming(t *testing.T) {
 	s := atHome(t)
 	s.settle(protected, a)
-	s.on(a, offer(3), GiveUpCopy{"No room."}, MayDrop{1})
-	s.saw("SendAskDrop")
+	s.on(a, offer(3), CopyLost{"It is damaged."})
+	s.saw("")
 	s.on(a, HomecomingFailed{3, errLink}, offer(4))
 	s.got(4, ErrCopy)
 	s.on(a, CopyDropped{}, ShadowIdle{}, FreeingFailed{})
-	s.saw("DropCopy WarnNoCopy SendUnprotect AwaitIdle FreeMemory AwaitIdle")
+	s.saw("DropCopy CallHome SendUnprotect AwaitIdle FreeMemory AwaitIdle")
 	s.on(a, offer(5))
 	equal(t, len(s.got(5, nil).Members), 1)
 }
@@ -320,7 +320,6 @@ func TestReturnsShareTheMemory(t *testing.T) {
 	s.on(a, Regrown{})
 	s.on(b, WantTakeover{"killed"}, Tick{})
 	s.saw("WarnShortage")
-	equal(t, s.try(b, GiveUpCopy{}), ErrCopy)
 	s.pass(promiseTime)
 	s.on(b, Tick{})
 	s.saw("Disconnect TakeOver")
@@ -371,14 +370,24 @@ func TestAdoptedTakeover(t *testing.T) {
 	s.saw("TakeOver")
 }
 
-func TestCopyOutlastsAnEviction(t *testing.T) {
+func TestSignalsWhileMemoryIsShort(t *testing.T) {
 	s := atHome(t)
-	s.settle(protected, a)
-	eviction := offer(3)
-	eviction.ForOwner = true
-	eviction.Need = Need{Bytes: 100 * mib}
-	s.on(a, eviction, GiveUpCopy{"Memory is short."}, WantTakeover{"it was killed"})
-	s.saw("SendAskDrop Disconnect TakeOver")
+	s.settle(protected, a, b)
+	s.facts.Need = Need{Bytes: 100 * mib}
+	s.on(a, WantTakeover{"it was killed"})
+	s.saw("WarnShortage")
+	s.facts.Need.Urgent = true
+	s.facts.Need.Fatal = 15
+	s.on(a, Tick{})
+	s.saw("Disconnect EndBySignal")
+
+	expelled, forks := offer(3), offer(4)
+	expelled.Need = Need{Bytes: 100 * mib, Urgent: true}
+	forks.Need = expelled.Need
+	forks.ForCall = true
+	s.on(b, expelled, forks)
+	s.got(3, &Shortage{Bytes: 100 * mib})
+	equal(t, s.got(4, nil).Overdraws, true)
 }
 
 func TestWantedTakeoverWithoutCopy(t *testing.T) {
@@ -388,24 +397,10 @@ func TestWantedTakeoverWithoutCopy(t *testing.T) {
 	s.got(3, nil)
 }
 
-// TestConsentEndsWithAnAttach: the answer of a host's last agent arrives after the next one has learnt of the copy.
-func TestConsentEndsWithAnAttach(t *testing.T) {
-	s := atHome(t)
-	s.settle(protected, a)
-	s.on(a, attachOn(3), Connect{Conn: 3}, GiveUpCopy{"No room."})
-	s.saw("Disconnect Serve SendAskDrop")
-	s.on(a, attachOn(4), MayDrop{3})
-	s.saw("SendAskDrop")
-	s.on(a, Connect{Conn: 4})
-	s.saw("Disconnect Serve SendAskDrop")
-	s.on(a, MayDrop{4})
-	s.saw("DropCopy")
-}
-
 func TestRelativeRunsWhileOneIsEnded(t *testing.T) {
 	s := atHome(t)
 	s.leave(together, a, b)
-	s.facts.Fatal = 15
+	s.facts.Need.Fatal = 15
 	s.on(a, Urged{})
 	s.pass(SilentWhenDead)
 	s.is(a, Ending)

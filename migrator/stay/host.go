@@ -36,8 +36,6 @@ type guest struct {
 	connection connection
 	protection protection
 	turn       turn
-	dropAsked  bool // AskDrop has no answer yet
-	consented  bool // home may have dropped the copy
 
 	orders    []*homeOrder
 	departure *departure // the homecoming that one of its own orders has begun, or nil
@@ -76,7 +74,6 @@ func (g *guest) advance() {
 	}
 	g.reportDeath()
 	g.pursueOrders()
-	g.consentIfDue()
 	if g.phase != Gone && g.alarm.advanceTo(g.deadlines(), g.m.now) {
 		g.do(Wake{g.alarm.at})
 	}

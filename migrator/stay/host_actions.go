@@ -35,8 +35,6 @@ type (
 	}
 	// CancelMove makes that homecoming fail. A Gentle one spares a guest that is frozen.
 	CancelMove struct{ Gentle bool }
-	// SendMayDrop answers AskDrop. The frame must not use a later connection.
-	SendMayDrop struct{}
 	// KillGuest kills a protected guest, so that home takes over. Died follows.
 	KillGuest struct{}
 	// Remove kills the guest if it lives, and frees all that belongs to it. Removed follows.
@@ -71,7 +69,6 @@ func (WakeCopier) hostTask()     {}
 func (CancelCopy) hostTask()     {}
 func (SendHome) hostTask()       {}
 func (CancelMove) hostTask()     {}
-func (SendMayDrop) hostTask()    {}
 func (KillGuest) hostTask()      {}
 func (Remove) hostTask()         {}
 func (StartCopies) hostTask()    {}

@@ -26,7 +26,6 @@ type turn struct {
 type Protection struct{ On bool }
 
 func (e Protection) atHost(g *guest) error {
-	g.consented = false
 	switch {
 	case g.phase == Gone:
 	case e.On && g.protection == protectionUnknown:

@@ -128,7 +128,6 @@ func (g *guest) hangUp() {
 		g.do(HangUp{})
 	}
 	g.connection = detached
-	g.dropAsked = false
 	g.turn.granted = false
 	g.cancelCopy("the connection to home has ended")
 }

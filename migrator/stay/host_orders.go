@@ -21,9 +21,8 @@ const (
 	// Insist tries until it succeeds, with growing pauses. A call of the guest needs home.
 	Insist Effort = "insist"
 	// Yield freezes the guest first, because the owner wants the machine. A protected guest tries until
-	// Cancel, which kills it. An unprotected guest ignores Cancel, and gets two attempts. So does one
-	// for which MayDrop was sent. A frozen move does not survive a stall of the link, so the second
-	// attempt sends memory while the guest runs.
+	// Cancel, which kills it. An unprotected guest ignores Cancel, and gets two attempts. A frozen move does
+	// not survive a stall of the link, so the second attempt sends memory while the guest runs.
 	Yield Effort = "yield"
 )
 
@@ -129,7 +128,7 @@ func (e Cancel) atHost(g *guest) error {
 }
 
 func (g *guest) killIfProtected() {
-	if g.protection != protectionOn || g.consented || g.killed {
+	if g.protection != protectionOn || g.killed {
 		return
 	}
 	g.killed = true
@@ -217,12 +216,11 @@ func (g *guest) fence() {
 
 func (g *guest) retryOrFail(d *departure, err error) {
 	o := d.order
-	spared := o.overdue && g.consented // no kill will end these attempts
 	switch {
 	case o.Effort == Insist:
 		o.retry = g.m.now + o.pause
 		o.pause = min(2*o.pause, longestPause)
-	case o.Effort == Yield && d.protected && !spared:
+	case o.Effort == Yield && d.protected:
 		o.retry = g.m.now + firstPause
 	case o.Effort == Yield && !o.lastShot:
 		o.lastShot = true

@@ -39,6 +39,7 @@ type Answer struct {
 	Lease     time.Duration
 	Short     bool
 	Protected bool
+	Overdraws bool
 	Members   []id.Process
 	Failure   error
 }

@@ -78,11 +78,31 @@ func (d *disk) ReadAt(b []byte, off int64) (int, error) { return d.each(b, off, 
 // WriteAt implements io.WriterAt.
 func (d *disk) WriteAt(b []byte, off int64) (int, error) {
 	return d.each(b, off, func(f *os.File, b []byte, off int64) (int, error) {
-		if kern.DiskRoom(f) < diskReserve+uint64(len(b)) {
-			return 0, fmt.Errorf("%s has less than 1 GiB free, or is not on a disk", filepath.Dir(d.dir))
+		if err := d.checkRoom(f, int64(len(b))); err != nil {
+			return 0, err
 		}
 		return f.WriteAt(b, off)
 	})
+}
+
+// checkRoom fails unless the file system of f takes so many bytes.
+func (d *disk) checkRoom(f *os.File, bytes int64) error {
+	if kern.DiskRoom(f) < diskReserve+uint64(bytes) {
+		return fmt.Errorf("%s would have less than 1 GiB free, or is not on a disk", filepath.Dir(d.dir))
+	}
+	return nil
+}
+
+// CheckDisk returns ErrDisk unless the disk takes so many bytes.
+func (s *Store) CheckDisk(bytes int64) error {
+	f, err := s.disk.file(0)
+	if err == nil {
+		err = s.disk.checkRoom(f, bytes)
+	}
+	if err != nil {
+		return fmt.Errorf("%w: %w", ErrDisk, err)
+	}
+	return nil
 }
 
 // free frees the bytes from start to end, if the file system can do that.
@@ -109,12 +129,30 @@ func (d *disk) close(remove bool) error {
 	return nil
 }
 
-// ToDisk lets all further pages go to the disk. It returns the pages that the store has in memory.
+// ToDisk lets all further pages go to the disk, unless that is full. It returns the pages that the store has in memory.
 func (s *Store) ToDisk() ([]mem.Range, error) {
+	if err := s.CheckDisk(piece); err != nil {
+		return nil, err
+	}
 	err := s.change(func(x *state) { x.OnDisk = true })
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	s.diskFull = false
 	return slices.Clone(s.now.Overlay), err
+}
+
+// AvoidDisk lets further copies arrive in memory, until ToDisk.
+func (s *Store) AvoidDisk() {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.diskFull = true
+}
+
+// StagesOnDisk reports whether the next copy arrives on the disk.
+func (s *Store) StagesOnDisk() bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.now.OnDisk && !s.diskFull
 }
 
 // Bytes returns how much of the copy the store has in memory, and on disk.

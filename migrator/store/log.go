@@ -148,12 +148,7 @@ func (s *Store) applyLog(log *patch.Reader) error {
 	m := &s.now.memory
 	for _, at := range slices.Sorted(maps.Keys(log.Pages)) {
 		r, data := mem.Range{Start: at, End: at + mem.PageSize}, log.Pages[at][:]
-		err := s.placeLocked(r, data)
-		if errors.Is(err, ErrDisk) { // a takeover must not need room on the disk
-			m.Disk = mem.Remove(m.Disk, r)
-			err = s.coverLocked(r, data)
-		}
-		if err != nil {
+		if err := s.placeLocked(r, data); err != nil {
 			return err
 		}
 		m.Zaps = mem.Remove(m.Zaps, r)

@@ -109,9 +109,12 @@ func (s *Store) Pages(frame []byte) error {
 
 func (s *Store) put(kind uint32, b []byte) error {
 	if s.stage.end == 0 {
-		s.mu.Lock()
-		s.stage.onDisk = s.now.OnDisk
-		s.mu.Unlock()
+		s.stage.onDisk = s.StagesOnDisk()
+	}
+	if s.stage.onDisk {
+		if err := s.CheckDisk(s.stage.end + 2*int64(len(b))); err != nil { // Apply needs as much again
+			return err
+		}
 	}
 	f, at := s.stageFile()
 	at += s.stage.end
@@ -225,12 +228,13 @@ func (s *Store) zapLocked(rs []mem.Range) error {
 	return s.uncoverLocked(rs)
 }
 
-// placeLocked writes the new content of the pages r.
+// placeLocked writes the new content of the pages r. What the disk does not take goes to the overlay.
 func (s *Store) placeLocked(r mem.Range, data []byte) error {
 	m := &s.now.memory
 	if s.now.OnDisk {
-		if _, err := s.disk.WriteAt(data, int64(r.Start)); err != nil {
-			return err
+		if _, err := s.disk.WriteAt(data, int64(r.Start)); err != nil { // the last copy is already overwritten in part
+			m.Disk = mem.Remove(m.Disk, r)
+			return s.coverLocked(r, data)
 		}
 		m.Disk = mem.Add(m.Disk, r)
 		return s.uncoverLocked([]mem.Range{r})

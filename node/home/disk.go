@@ -6,11 +6,13 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"time"
 
 	"mosix/internal/id"
 	"mosix/internal/image"
 	"mosix/internal/mem"
 	"mosix/internal/procfs"
+	"mosix/internal/wire"
 	"mosix/migrator/stay"
 	"mosix/migrator/thaw"
 	"mosix/node/api"
@@ -81,18 +83,14 @@ func (h *Home) spillLargest(all []*away) {
 		if sizes[a] < leastSpill || freed >= spillRound {
 			return
 		}
-		if !a.relieve() {
-			continue
-		}
-		freed += sizes[a]
-		if _, onDisk := a.copies.store.Bytes(); onDisk == 0 { // it loses its copy, which may be enough
-			return
+		if a.relieve() {
+			freed += sizes[a]
 		}
 	}
 }
 
-// relieve moves the copy to the disk, or else gives it up if memory is short. It reports whether that frees memory.
-// A process that has lost its host keeps its copy where it is.
+// relieve moves the copy to the disk, and reports whether that frees memory. A process that has lost its host
+// keeps its copy where it is. So does every process if the disk is full.
 func (a *away) relieve() bool {
 	done, ok := a.use()
 	if !ok {
@@ -103,11 +101,51 @@ func (a *away) relieve() bool {
 		return false
 	}
 	freed, err := a.spill()
-	if err != nil && a.h.Short() && IsAlive(a.r.id) {
-		refusal := a.step(stay.GiveUpCopy{Why: fmt.Sprintf("Its home was short of memory, and %v.", err)})
-		return refusal == nil
+	if err != nil {
+		a.h.Log.Debug("the copy of a process stays in memory", "process", a.r.id, "err", err)
 	}
 	return freed >= leastSpill
+}
+
+// refuseCopyLater answers the copy with this number, which the disk has not taken. The host sends the next copy only
+// after that, so the answer waits for room. wanted is in bytes of disk.
+func (a *away) refuseCopyLater(out *toHost, number uint64, wanted int64) {
+	for a.h.sleep(time.Second, a.ended) {
+		if a.tryRefusingCopy(out, number, wanted) {
+			return
+		}
+	}
+}
+
+// tryRefusingCopy is one attempt of refuseCopyLater. It reports whether the wait is over.
+func (a *away) tryRefusingCopy(out *toHost, number uint64, wanted int64) (over bool) {
+	done, ok := a.use()
+	if !ok {
+		return true
+	}
+	defer done()
+	k := &a.copies
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	if k.wanted == 0 || k.number != number || !a.view().TakesCopies { // the host has given that copy up
+		return true
+	}
+	size := a.lastTraffic().Resident
+	need := a.need(a.growth(size))
+	refusal := a.step(stay.CopyGrows{Need: need, DiskFull: true})
+	switch {
+	case refusal == nil:
+		k.reserved = size
+		k.store.AvoidDisk()
+	case k.store.CheckDisk(wanted) == nil:
+	default:
+		if need.Urgent { // its handler would wait for the copy
+			a.callHomeOnce(image.Refusal{What: "signal", Evidence: "its home has no room for a copy"})
+		}
+		return false
+	}
+	out.post(wire.Copied, wire.Encode(wire.CopiedBody{Number: number}))
+	return true
 }
 
 // spill moves the copy to the disk, and returns how much memory that has freed. The shadow can free its

@@ -9,8 +9,8 @@ import (
 	"mosix/homeproxy/homeend"
 	"mosix/internal/abi"
 	"mosix/internal/id"
+	"mosix/internal/image"
 	"mosix/internal/procfs"
-	"mosix/internal/region"
 	"mosix/migrator/stay"
 )
 
@@ -28,14 +28,9 @@ func (a *away) examine() {
 		e.Freezer = sh.IsFrozen()
 		e.CopiedAt = a.copies.takenAt()
 		e.Locks = uptime()-a.view().Heard >= stay.SilentWhenDead && a.hasLocks() // no earlier decision needs the search
-		e.Need = a.needOfTakeover()
+		e.Need = stay.Need{Bytes: a.bytesOfTakeover(), Free: h.Room()}
 	}
-	for _, s := range a.urgentSignals() {
-		e.Need.Urgent = true
-		if e.Fatal == 0 && sh.Kills(s.Info.Signo()) {
-			e.Fatal = s.Info.Signo()
-		}
-	}
+	e.Need.Urgent, e.Need.Fatal = a.urgency()
 	h.noteSleep()
 	a.note(e)
 }
@@ -77,8 +72,41 @@ func (a *away) inquire() {
 // isUrgent reports whether a user may have sent the signal to end the process.
 func isUrgent(si *abi.Siginfo) bool { return abi.AsksToEnd(si.Signo()) }
 
-// urgentSignals returns the urgent signals that the host has not confirmed, or that wait for a connection.
-func (a *away) urgentSignals() (all []region.Signal) {
-	all = a.shadow().Signals(func(m *homeend.Machine) []homeend.Signal { return m.Heard(0) })
-	return slices.DeleteFunc(append(all, a.region.PeekSignals()...), func(s region.Signal) bool { return !isUrgent(&s.Info) })
+// urgency returns Need.Urgent and Need.Fatal.
+func (a *away) urgency() (urgent bool, fatal int) {
+	sh := a.shadow()
+	var signals []abi.Siginfo
+	for _, s := range append(sh.Signals((*homeend.Machine).Unhandled), a.region.PeekSignals()...) {
+		signals = append(signals, s.Info)
+	}
+	pending, blocked := a.copies.signals()
+	for _, si := range append(signals, pending...) {
+		if !isUrgent(&si) {
+			continue
+		}
+		urgent = true
+		if fatal == 0 && blocked&abi.SigBit(si.Signo()) == 0 && sh.Kills(si.Signo()) {
+			fatal = si.Signo()
+		}
+	}
+	return urgent, fatal
+}
+
+// signals returns the signals that the copy would get at once, and the mask of those that all its threads block.
+func (k *copies) signals() (pending []abi.Siginfo, blocked uint64) {
+	if !k.isIntact() {
+		return nil, 0
+	}
+	_, _, c := k.store.Current()
+	f, err := image.Decode(c.Image)
+	if err != nil || len(f.Members) == 0 { // the takeover reports that
+		return nil, 0
+	}
+	blocked = ^uint64(0)
+	pending = f.Members[0].Pending
+	for _, t := range f.Members[0].Threads {
+		blocked &= t.Mask
+		pending = append(pending, t.Pending...)
+	}
+	return slices.DeleteFunc(pending, func(si abi.Siginfo) bool { return blocked&abi.SigBit(si.Signo()) != 0 }), blocked
 }

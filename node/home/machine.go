@@ -110,8 +110,6 @@ func (a *away) performLocked(task stay.HomeTask) {
 		a.conns[x.Conn].post(wire.Recall, wire.Encode(wire.RecallBody{Cause: x.Cause, Optional: x.Optional}))
 	case stay.SendTurn:
 		a.conns[x.Conn].post(wire.Turn, nil)
-	case stay.SendAskDrop:
-		a.conns[x.Conn].post(wire.AskDrop, nil)
 	case stay.SendUnprotect:
 		a.conns[x.Conn].post(wire.Unprotect, nil)
 	case stay.BreakOff:
@@ -126,6 +124,8 @@ func (a *away) performLocked(task stay.HomeTask) {
 		}
 	case stay.Inquire:
 		a.h.Spawn(a.inquire)
+	case stay.CallHome:
+		a.h.Spawn(func() { a.callUncopiedHome(x.Why) })
 	case stay.AwaitIdle:
 		a.h.Spawn(func() { a.awaitIdle(x.Pause) })
 	case stay.ChargeCopy:
@@ -201,10 +201,8 @@ func (a *away) perform(task stay.HomeTask) {
 		a.freeMemory(x.Hide)
 	case stay.DropCopy:
 		a.dropCopy()
-	case stay.WarnNoCopy:
-		a.warnNoCopy(x.Why)
 	case stay.WarnShortage:
-		a.warnShortage(x.Bytes)
+		a.warnShortage(x.Shortage)
 	case stay.TakeOver:
 		a.takeOver(x)
 	case stay.Resume:

@@ -3,10 +3,13 @@ package home
 import (
 	"errors"
 	"fmt"
+	"strconv"
+	"strings"
 	"time"
 
 	"mosix/internal/id"
 	"mosix/internal/image"
+	"mosix/internal/kern"
 	"mosix/internal/procfs"
 	"mosix/migrator/stay"
 	"mosix/node/api"
@@ -21,12 +24,14 @@ func (a *away) need(bytes uint64) stay.Need {
 	if bytes == 0 {
 		return stay.Need{}
 	}
-	return stay.Need{Bytes: bytes, Free: a.h.Room(), Urgent: len(a.urgentSignals()) > 0}
+	n := stay.Need{Bytes: bytes, Free: a.h.Room()}
+	n.Urgent, n.Fatal = a.urgency()
+	return n
 }
 
-// needOfTakeover returns the memory that the process needs until it is as large as its guest was.
-func (a *away) needOfTakeover() stay.Need {
-	return a.need(max(a.onlyOnDisk(), a.growth(a.lastTraffic().Resident)))
+// bytesOfTakeover returns the memory that the process needs until it is as large as its guest was.
+func (a *away) bytesOfTakeover() uint64 {
+	return max(a.onlyOnDisk(), a.growth(a.lastTraffic().Resident))
 }
 
 // awaitRegrowth waits while p repeats the work in which its guest grew to size. That work took at most the time repeated.
@@ -45,8 +50,12 @@ func (h *Home) awaitRegrowth(p id.Process, size uint64, repeated time.Duration) 
 }
 
 // warnShortage performs WarnShortage.
-func (a *away) warnShortage(bytes uint64) {
-	text := fmt.Sprintf("%s has lost %s, and waits until %s has %d MiB of free memory", a.r.id, a.where, a.h.Node, neededMiB(bytes))
+func (a *away) warnShortage(s stay.Shortage) {
+	what := fmt.Sprintf("has lost %s, and waits", a.where)
+	if s.Copy {
+		what = "has no room for its next copy, and its output waits"
+	}
+	text := fmt.Sprintf("%s %s %s", a.r.id, what, a.h.untilRoom(&s))
 	a.h.Log.Warn(text, "process", a.r.id)
 	a.h.Event(api.Event{Kind: api.EventHost, PID: a.r.id.PID, Home: a.h.Node, To: a.where, Text: text})
 	a.shadow().TellUser("mosix: process " + text)
@@ -71,18 +80,17 @@ func (a *away) reserveCopyLocked() error {
 	if size <= k.reserved+leastSpill {
 		return nil
 	}
-	k.reserved = size
-	if _, onDisk := k.store.Bytes(); onDisk > 0 {
+	if k.store.StagesOnDisk() {
 		return nil
 	}
-	need := a.need(a.growth(size))
-	need.Free = a.h.Surplus() // a home that is short of memory would send its own processes away
+	need := stay.Need{Bytes: a.growth(size), Free: a.h.Surplus()} // a home that is short of memory would send its own processes away
 	refusal := a.step(stay.CopyGrows{Need: need})
-	if _, short := errors.AsType[*stay.Shortage](refusal); !short {
-		return nil
+	if _, short := errors.AsType[*stay.Shortage](refusal); short {
+		_, err := k.store.ToDisk()
+		return err
 	}
-	_, err := k.store.ToDisk()
-	return err
+	k.reserved = size
+	return nil
 }
 
 // growth returns by how many bytes a guest of this size exceeds its copy in memory, or 0 if stay.Headroom covers that.
@@ -97,18 +105,50 @@ func (a *away) growth(size uint64) uint64 {
 	return min(size-held, largest)
 }
 
-func neededMiB(bytes uint64) uint64 { return (bytes+stay.Headroom)>>20 + 1 }
+// untilRoom says what ends a shortage.
+func (h *Home) untilRoom(s *stay.Shortage) string {
+	text := fmt.Sprintf("until %s has %d MiB of free memory", h.Node, (s.Bytes+stay.Headroom)>>20+1)
+	if s.Copy {
+		text += ", or more room on the disk of " + h.CopyDir
+	}
+	return text
+}
+
+// preferToOOMKiller makes the kernel kill this process rather than another one, until undo is called. It precedes
+// a return for which home lacks the memory.
+func (a *away) preferToOOMKiller() (undo func()) {
+	pid := int(a.r.id.PID)
+	set := func(score int) {
+		if err := kern.SetOOMScore(pid, score); err != nil {
+			a.h.Log.Warn("cannot set the oom_score_adj of a process", "process", a.r.id, "err", err)
+		}
+	}
+	text, _ := procfs.Default.Read(pid, "oom_score_adj") // empty if the process has ended
+	own, err := strconv.Atoi(strings.TrimSpace(string(text)))
+	if err != nil {
+		return func() {}
+	}
+	set(kern.OOMFirst)
+	return func() {
+		if IsAlive(a.r.id) {
+			set(own)
+		}
+	}
+}
 
 // lacksMemory explains a shortage to users.
 func (h *Home) lacksMemory(host id.Node, s *stay.Shortage) image.Refusals {
 	what := "It cannot come home"
-	if s.Takeover {
+	switch {
+	case s.Takeover:
 		what = fmt.Sprintf("It has lost %s, and waits on disk", host)
+	case s.Copy:
+		what = "Its next copy, and so its output, waits"
 	}
-	return image.Refusals{{What: api.RefusalHomeMemory, Why: fmt.Sprintf("%s until %s has %d MiB of free memory.", what, h.Node, neededMiB(s.Bytes))}}
+	return image.Refusals{{What: api.RefusalHomeMemory, Why: what + " " + h.untilRoom(s) + "."}}
 }
 
-// WantedMemory returns the bytes of memory for which takeovers and homecomings wait.
+// WantedMemory returns the bytes of memory for which takeovers, homecomings and copies wait.
 func (h *Home) WantedMemory() (sum uint64) {
 	for _, a := range h.aways() {
 		short := a.view().Shortage

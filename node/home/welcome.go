@@ -54,6 +54,9 @@ func (h *Home) Welcome(from id.Node, s *ferry.Stream, offer ferry.Offer) {
 		h.refuseOffer(from, s, offer, accepted.Err)
 		return
 	}
+	if accepted.Overdraws {
+		defer all[0].preferToOOMKiller()()
+	}
 	move := h.receive(s, offer, all, accepted)
 	var restored []*away
 	for i, a := range all {

@@ -80,9 +80,6 @@ func (t *Tenant) performLocked(task stay.HostTask) (rest func()) {
 		} else {
 			t.cancelMove(errKilled)
 		}
-	case stay.SendMayDrop:
-		s := t.connection()
-		t.h.Spawn(func() { t.sendOn(s, wire.MayDrop, nil) })
 	case stay.KillGuest:
 		t.Guest.Abandon()
 		t.h.Spawn(t.releaseMemory)

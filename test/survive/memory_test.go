@@ -129,25 +129,6 @@ func TestTakeoverReservesGrowth(t *testing.T) {
 	wantLetters(t, job, out, "150000000")
 }
 
-// TestHomeWithoutDisk: a process gives its copy up when home needs the memory, and still comes home whole.
-func TestHomeWithoutDisk(t *testing.T) {
-	need(t, "perl")
-	s, err := Up(lab.Options{Name: "diskless", Memory: 256 << 20})
-	must(t, err)
-	defer func() { must(t, s.Down()) }()
-	must(t, s.linkCopies("n1", "/dev/shm"))
-	guest, out, endHog := shortOfMemory(t, s)
-	must(t, wait.Err("the end of the copy", func() bool {
-		p, err := s.Cluster.Process("n1", guest.PID())
-		return err == nil && p.Copy != nil && strings.Contains(p.Copy.Why, "short of memory")
-	}))
-	awaitOOMScore(t, s, "800")
-	endHog()
-	_, err = s.Migrate("n1", cluster.User1, guest.PID(), "home")
-	must(t, err)
-	wantLetters(t, guest, out, "60000000 0")
-}
-
 // TestEvictedGuestWaitsOnDisk: home refuses a guest for which it has no memory, and ps says why. Home is not
 // short of memory, but moves another copy to the disk to make room.
 func TestEvictedGuestWaitsOnDisk(t *testing.T) {

@@ -60,7 +60,7 @@ func init() {
 		{name: "migrate", atHome: (*home).migrate},
 		{name: "reserve", atHome: (*home).keep},
 		{name: "spill", about: theCopy | theWayHome, away: (*away).spill},
-		{name: "copy grows", about: theCopy, away: func(a *away) { a.note(stay.CopyGrows{Need: a.need()}) }},
+		{name: "copy grows", about: theCopy, away: func(a *away) { a.note(stay.CopyGrows{Need: a.need(), DiskFull: a.w.oneIn(2)}) }},
 		{name: "stranger", away: (*away).meetStranger},
 	}
 	faults = []event{
@@ -79,12 +79,10 @@ func init() {
 		{name: "guest exits", guest: func(t *tenant) { t.end(1 << 8) }},
 		{name: "SIGKILL", about: theWayHome, away: func(a *away) { a.end(true) }},
 		{name: "SIGKILL during a copy", away: (*away).killDuringCopy},
-		{name: "SIGTERM", away: func(a *away) { a.urge(abi.SIGTERM) }},
-		{name: "handled SIGINT", away: func(a *away) { a.urge(abi.SIGINT) }},
+		{name: "SIGTERM", about: theCopy, away: func(a *away) { a.urge(abi.SIGTERM) }},
+		{name: "handled SIGINT", about: theCopy, away: func(a *away) { a.urge(abi.SIGINT) }},
 		{name: "SIGSTOP", away: (*away).stop},
 		{name: "freezer", away: func(a *away) { a.frozenUntil = a.w.healing() }},
-		{name: "copy is given up", about: theCopy, away: func(a *away) { a.note(stay.GiveUpCopy{Why: "No room."}) }},
-		{name: "copy is given up as the owner unplugs the host", away: (*away).giveUpAndUnplug},
 		{name: "copy is lost", away: (*away).loseCopy},
 	}
 }
@@ -259,26 +257,13 @@ func (h *host) breakStreams() {
 
 func (a *away) urge(signal int) {
 	a.signal = signal
+	a.uncopied = signal
 	if a.serving != 0 {
 		a.conns[a.serving].say(wire.Signal)
 		a.note(stay.Urged{})
 	} else {
 		a.note(stay.Tick{})
 	}
-}
-
-// giveUpAndUnplug lets a stall and an eviction meet the frames about the end of a copy.
-func (a *away) giveUpAndUnplug() {
-	a.note(stay.GiveUpCopy{Why: "No room."})
-	a.w.kernel.after(a.w.upTo(8*time.Millisecond), func() {
-		if a.w.plan.ended {
-			return
-		}
-		a.host.stall()
-		if a.guest != nil && a.guest.isServed() {
-			a.guest.tenant.goHome(stay.GoHome{Effort: stay.Yield}, true)
-		}
-	})
 }
 
 func (a *away) stop() {

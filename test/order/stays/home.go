@@ -217,8 +217,6 @@ func (a *away) start(task stay.HomeTask) {
 		a.conns[x.Conn].send(frame{kind: wire.Recall, flag: x.Optional})
 	case stay.SendTurn:
 		a.conns[x.Conn].say(wire.Turn)
-	case stay.SendAskDrop:
-		a.conns[x.Conn].say(wire.AskDrop)
 	case stay.SendUnprotect:
 		a.conns[x.Conn].say(wire.Unprotect)
 	case stay.BreakOff:
@@ -235,7 +233,9 @@ func (a *away) start(task stay.HomeTask) {
 	case stay.Close:
 		a.over = true
 		delete(h.aways, a.p)
-	case stay.ChargeCopy, stay.WarnShortage, stay.WarnNoCopy:
+	case stay.CallHome:
+		h.soon(func() { h.recall(a.p, stay.Recall{Patient: true}) })
+	case stay.ChargeCopy, stay.WarnShortage:
 	default:
 		a.tasks = append(a.tasks, task)
 		if a.worker != nil {
@@ -278,9 +278,7 @@ func (a *away) work(r *routine) {
 		case stay.FreeMemory:
 			a.free()
 		case stay.DropCopy:
-			a.givenUp = a.hasCopy
-			a.checkEviction()
-			a.hasCopy = false
+			require(!a.hasCopy, LawEvicted, "home drops a valid copy")
 			a.note(stay.CopyDropped{Shadow: a.w.lifeOf(a.p)})
 		case stay.TakeOver:
 			a.takeOver(r)
@@ -301,15 +299,20 @@ func (a *away) examine() {
 	}
 	e := stay.Examined{HostAlive: a.host.seemsAlive(), RoundTrip: roundTrip, Locks: a.locks, CopiedAt: a.copiedAt, Need: a.need()}
 	e.Freezer = a.w.now < a.frozenUntil
-	if a.signal == abi.SIGTERM {
-		e.Fatal = a.signal
-	}
 	a.note(e)
 }
 
 // need lets the copy of each third stay be in memory.
 func (a *away) need() stay.Need {
-	return stay.Need{Bytes: min(uint64(a.epoch%3), 1) * processSize, Free: a.w.freeMemory, Urgent: a.signal != 0}
+	signal := a.signal
+	if a.hasCopy {
+		signal = a.uncopied
+	}
+	n := stay.Need{Bytes: min(uint64(a.epoch%3), 1) * processSize, Free: a.w.freeMemory, Urgent: signal != 0}
+	if signal == abi.SIGTERM {
+		n.Fatal = signal
+	}
+	return n
 }
 
 func (a *away) inquire() {
@@ -463,8 +466,6 @@ func (a *away) handle(conn stay.Conn, f frame) {
 		}
 	case wire.Usage:
 		a.signal = 0
-	case wire.MayDrop:
-		a.note(stay.MayDrop{Conn: conn})
 	case wire.AskTurn:
 		need := budget.ForSafety
 		if f.flag {
@@ -474,6 +475,7 @@ func (a *away) handle(conn stay.Conn, f frame) {
 	case wire.Copy:
 		if a.accepts(stay.CopyArrives{Conn: conn}) {
 			a.copiedAt = a.w.now
+			a.uncopied = a.signal
 		}
 		a.note(stay.CopyFrame{LinkTime: a.w.upTo(300 * time.Millisecond)})
 	case wire.Final:

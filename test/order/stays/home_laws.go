@@ -39,10 +39,10 @@ type facts struct {
 	endKnown   bool
 
 	protected bool
-	unwanted  bool // the copy is given up or lost, and DropCopy is due
+	unwanted  bool // the copy is lost, and DropCopy is due
 	dropping  bool
 	dropped   bool
-	mustWarn  bool      // in this step
+	mustCall  bool      // in this step
 	toldOn    stay.Conn // has got SendUnprotect
 }
 
@@ -69,11 +69,6 @@ func (a *away) relatives() (all []*away) {
 // checkLease follows each change of a lease, on either side.
 func (s *shadow) checkLease() {
 	require(!s.guest.lives() || s.guest.deadline+migrator.Margin <= s.record.LeaseEnd, LawLease, "the keeper waits longer than home")
-}
-
-// checkEviction follows each kill for an owner, and each drop of a copy. docs/limits.md has the exception.
-func (s *shadow) checkEviction() {
-	require(!s.evicted || !s.givenUp, LawEvicted, "the process is lost")
 }
 
 // checkEvent notes an event, before its actions. ok says that the machine has accepted it.
@@ -104,7 +99,6 @@ func (a *away) checkEvent(event stay.HomeEvent, ok bool) {
 	case stay.Renew:
 		want = e.Conn == a.serving
 	case stay.Urged:
-		a.everUrged = true
 		a.awaitAnswer()
 	case stay.Examined:
 		a.noteExamined(e)
@@ -157,12 +151,6 @@ func (a *away) noteCopyEvent(event stay.HomeEvent) bool {
 	switch e := event.(type) {
 	case stay.CopyArrives:
 		return e.Conn == a.serving && a.protected && a.isPlainlyAway()
-	case stay.GiveUpCopy:
-		ok := a.protected && !a.unwanted && !a.needsTakeover()
-		a.unwanted = a.unwanted || ok
-		return ok
-	case stay.MayDrop:
-		return e.Conn == a.serving
 	case stay.WriteFailed:
 		return !a.p.ended && a.noteCopyEvent(stay.CopyLost{})
 	case stay.CopyLost:
@@ -172,7 +160,7 @@ func (a *away) noteCopyEvent(event stay.HomeEvent) bool {
 	case stay.CopyDropped:
 		a.dropping, a.dropped = false, true
 		a.owesMemory = !a.mixed
-		a.mustWarn = !a.p.ended
+		a.mustCall = !a.p.ended
 	case stay.WantTurn:
 		a.wantsTurn = a.wantsTurn || e.Conn == a.serving
 		return e.Conn == a.serving
@@ -203,17 +191,15 @@ func (a *away) checkTask(task stay.HomeTask) {
 		a.wantsTurn, a.hasTurn = false, false
 	case stay.SendRecall:
 		a.checkRecallFrame(x)
-	case stay.SendAskDrop:
-		require(a.unwanted && x.Conn == a.serving, LawNeedless, "home asks to drop a copy")
 	case stay.SendUnprotect:
 		require(!a.hasCopy, LawImage, "the host ends its copies while home relies on them")
 		a.toldOn = x.Conn
 	case stay.DropCopy:
-		require(a.mayDropCopy(), LawImage, "home drops a copy that it needs")
+		require(a.mustDropCopy(), LawImage, "home drops a copy that it needs")
 		a.protected, a.unwanted, a.dropping = false, false, true
-	case stay.WarnNoCopy:
-		require(a.mustWarn && x.Why != "", LawView, "home warns of a lost copy without a cause")
-		a.mustWarn = false
+	case stay.CallHome:
+		require(a.mustCall && x.Why != "", LawView, "home calls a process home without a cause")
+		a.mustCall = false
 	case stay.BreakOff:
 		cause := x.Gentle && a.isInterrupted() || !x.Gentle && a.needsTakeover()
 		require(cause && a.arrival != nil && !a.landed && x.Offer == a.arrival.Order, LawNeedless, "home breaks a homecoming off")
@@ -234,14 +220,7 @@ func (a *away) isInterrupted() bool {
 	return slices.ContainsFunc(a.recalls, func(r *recall) bool { return r.interrupted })
 }
 
-// mustDropCopy leaves out a copy that needs the host's consent. checkEviction and unrest judge when that one goes.
-func (a *away) mustDropCopy() bool { return a.mayDropCopy() && !a.protected }
-
-// mayDropCopy is false while home can see that the host relies on the copy.
-func (a *away) mayDropCopy() bool {
-	reliedOn := a.protected && a.serving == 0
-	return a.unwanted && a.isFree() && !a.needsTakeover() && !reliedOn
-}
+func (a *away) mustDropCopy() bool { return a.unwanted && a.isFree() }
 
 // checkOutcome checks that the actions of an event have left nothing undone.
 func (a *away) checkOutcome(event stay.HomeEvent) {
@@ -262,9 +241,11 @@ func (a *away) checkOutcome(event stay.HomeEvent) {
 		require(!a.isInDoubt() || a.lookedAt == a.w.now, LawDeadline, "home does not look for the host")
 	}
 	a.checkView()
-	require(!a.mustDropCopy(), LawRoom, "home keeps a copy that is given up")
+	require(!a.mustDropCopy(), LawRoom, "home keeps a copy that is lost")
 	require(!a.dropped || a.serving == 0 || a.toldOn == a.serving, LawSettles, "the host does not learn that the copy is gone")
-	require(!a.mustWarn, LawView, "the user does not learn that the copy is gone")
+	require(!a.mustCall, LawView, "a process stays away although its copy is gone")
+	require(!a.mustWarnOfCopy, LawView, "the user does not learn that a copy waits")
+	require(!a.mustEnd, LawDeadline, "a fatal signal waits for memory")
 	require(!a.uncharged, LawRoom, "a frame of a copy is not charged")
 	require(a.pursuesRecalls(), LawDeadline, "a recall waits in vain")
 	if m := a.arrival; m != nil {
@@ -288,7 +269,7 @@ func (a *away) checkFamily() {
 
 func (a *away) checkView() {
 	v := a.h.m.View(a.p.id, a.w.now)
-	require(v.Protected == a.protected && (v.WhyNoCopy == "") == (a.protected && !a.unwanted), LawView, "the protection is wrong")
+	require(v.Protected == a.protected && (v.WhyNoCopy == "") == a.protected, LawView, "the protection is wrong")
 	require(v.TakesCopies == (a.protected && a.isPlainlyAway()), LawView, "the user of the store is wrong")
 	require(v.Moving == a.h.isMoving(a.p), LawView, "the move is wrong")
 	require(v.Heard == a.heard && v.TakeoverDue == a.needsTakeover(), LawView, "the silence is wrong")
@@ -302,8 +283,9 @@ func (a *away) checkView() {
 		require(o.Resumes != a.hasRun() && o.Until == until && o.Since == a.heard, LawView, "the end of the outage is wrong")
 	}
 	forTakeover := a.lacksMemory && a.needsTakeover()
-	require((v.Shortage != nil) == (forTakeover || a.w.now < a.refusedUntil), LawView, "the shortage is wrong")
-	require(v.Shortage == nil || v.Shortage.Takeover == forTakeover, LawView, "the kind of shortage is wrong")
+	forReturn := forTakeover || a.w.now < a.refusedUntil
+	require((v.Shortage != nil) == (forReturn || a.w.now < a.copyWaitsUntil), LawView, "the shortage is wrong")
+	require(v.Shortage == nil || v.Shortage.Takeover == forTakeover && v.Shortage.Copy != forReturn, LawView, "the kind of shortage is wrong")
 }
 
 // checkAttach checks the answer to an Attach of the time began.
@@ -348,10 +330,13 @@ func (m *arrival) judge() func(stay.Answer) {
 		}
 	}
 	a.refusedUntil = 0
-	if a.protected && !(m.ForCall && a.everUrged) {
-		if !a.h.hasRoom(m.Need) {
+	if a.protected {
+		m.overdraws = !a.h.hasRoom(m.Need)
+		urgent := m.Need.Urgent && (m.ForCall || m.ForOwner)
+		if m.overdraws && (!urgent || m.Need.Fatal != 0) {
 			a.noteFailure()
-			if !m.Optional {
+			a.mustEnd = urgent
+			if !m.Optional && !urgent {
 				a.refusedUntil = a.w.now + 2*recallAgain
 			}
 			return func(x stay.Answer) {
@@ -383,6 +368,7 @@ func (m *arrival) checkAnswer(x stay.Answer) {
 	}
 	require(x.Err == nil, LawNeedless, "home refuses a homecoming")
 	require(x.Protected == a.protected, LawImage, "a homecoming has the wrong base")
+	require(x.Overdraws == m.overdraws, LawRoom, "a homecoming endangers other processes")
 	m.accepted = true
 	for _, a := range m.members {
 		hasOldPages := !a.protected && !a.freed
@@ -425,7 +411,7 @@ func (h *home) unrest() string {
 		case a.serving == 0 || !a.guest.lives() || !a.isFree() || a.needsTakeover():
 			return "a process runs nowhere"
 		case a.unwanted:
-			return "home keeps a copy that is given up"
+			return "home keeps a copy that is lost"
 		case a.owesMemory:
 			return "a shadow keeps its memory"
 		case a.guest.tenant.protected != a.protected:

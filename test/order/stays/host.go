@@ -155,12 +155,7 @@ func (t *tenant) perform(task stay.HostTask) {
 		if !x.Gentle || !t.frozen {
 			t.departure.stream.close()
 		}
-	case stay.SendMayDrop:
-		s := t.conn
-		h.soon(func() { s.say(wire.MayDrop) })
 	case stay.KillGuest:
-		t.shadow.evicted = true
-		t.shadow.checkEviction()
 		t.end(abi.SIGKILL)
 	case stay.Remove:
 		t.status = abi.SIGKILL
@@ -288,8 +283,6 @@ func (t *tenant) handle(s *stream, f frame) {
 		s.say(wire.Usage)
 	case wire.Turn:
 		t.note(stay.TurnGranted{})
-	case wire.AskDrop:
-		t.note(stay.AskDrop{})
 	case wire.Unprotect:
 		t.note(stay.Protection{})
 	case wire.Recall:

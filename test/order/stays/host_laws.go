@@ -39,7 +39,6 @@ type guestFacts struct {
 	protected     bool
 	wantsCopies   bool // as home has said
 	copiesEnded   bool
-	consented     bool // it has sent MayDrop, and home has not spoken of its copy since
 	copying       bool
 	patient       bool // that copy is one of which only one may travel
 	copyCancelled bool
@@ -152,7 +151,6 @@ func (t *tenant) watchReports() {
 func (t *tenant) noteCopyEvent(event stay.HostEvent) bool {
 	switch e := event.(type) {
 	case stay.Protection:
-		t.consented = false
 		if !t.gone {
 			t.wantsCopies = e.On && !t.copiesEnded
 		}
@@ -219,7 +217,7 @@ func (t *tenant) noteCancel(order stay.Order) {
 
 // noteOverdue expects that the host kills a protected guest for its owner.
 func (t *tenant) noteOverdue() {
-	if t.gone || t.killed || t.consented || !t.wantsCopies || !slices.ContainsFunc(t.orders, func(o *hostOrder) bool { return o.overdue }) {
+	if t.gone || t.killed || !t.wantsCopies || !slices.ContainsFunc(t.orders, func(o *hostOrder) bool { return o.overdue }) {
 		return
 	}
 	t.mustKill = true
@@ -258,7 +256,7 @@ func (d *departure) noteEnd(e stay.MoveEnded) {
 	case e.State != migrator.Stayed:
 	case o.Effort == stay.Insist:
 		pause = min(firstPause<<min(o.attempts, 10), 2*time.Second)
-	case o.Effort == stay.Yield && d.protected && !(o.overdue && t.consented):
+	case o.Effort == stay.Yield && d.protected:
 		pause = firstPause
 	case o.Effort == stay.Yield && !o.lastAttempt:
 		o.lastAttempt = true
@@ -298,10 +296,6 @@ func (t *tenant) checkTask(task stay.HostTask) {
 	case stay.CancelCopy:
 		require(t.copying && (t.mustLeave() || t.conn == nil || !t.wantsCopies), LawNeedless, "the host cancels a copy")
 		t.copyCancelled = true
-	case stay.SendMayDrop:
-		evicts := slices.ContainsFunc(t.orders, func(o *hostOrder) bool { return o.Effort == stay.Yield })
-		require(t.consented || !evicts && !t.died, LawEvicted, "the host gives up a copy that it needs")
-		t.consented = true
 	case stay.KillGuest:
 		require(t.mustKill && !t.killed, LawNeedless, "the host kills a guest")
 		t.killed = true

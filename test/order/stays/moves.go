@@ -234,6 +234,7 @@ type arrival struct {
 	members   []*away
 	stream    *stream
 	accepted  bool
+	overdraws bool
 	evicts    bool
 	brokenOff bool
 	outdated  bool // a guest has attached after its last image

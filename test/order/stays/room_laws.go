@@ -32,6 +32,10 @@ type memoryFacts struct {
 	lacksMemory  bool // for a takeover
 	warned       bool
 	refusedUntil stay.Time
+	mustEnd      bool // in this step, by the fatal signal of a refused offer
+
+	copyWaitsUntil stay.Time
+	mustWarnOfCopy bool // in this step
 
 	wantsTurn bool
 	hasTurn   bool
@@ -45,7 +49,7 @@ type promise struct {
 }
 
 func (h *home) hasRoom(n stay.Need) bool {
-	return h.promised()+n.Bytes+headroom <= n.Free || n.Bytes == 0 || n.Urgent
+	return h.promised()+n.Bytes+headroom <= n.Free || n.Bytes == 0
 }
 
 func (h *home) promised() (bytes uint64) {
@@ -119,8 +123,13 @@ func (a *away) noteMemoryEvent(event stay.HomeEvent) bool {
 		a.beginFreeing(a.freed)
 	case stay.CopyGrows:
 		if !a.h.hasRoom(e.Need) {
+			if e.DiskFull {
+				a.mustWarnOfCopy = a.w.now >= a.copyWaitsUntil
+				a.copyWaitsUntil = a.w.now + 2*recallAgain
+			}
 			return false
 		}
+		a.copyWaitsUntil = 0
 		a.h.promiseMemory(e.Need).until = a.w.now + promiseTime
 	case stay.Continued, stay.ShadowIdle:
 		a.awaitsContinue = false
@@ -149,6 +158,11 @@ func (a *away) checkRoomTask(task stay.HomeTask) {
 		a.beginFreeing(!x.Hide)
 		a.owesMemory = false
 	case stay.WarnShortage:
+		if x.Copy {
+			require(a.mustWarnOfCopy, LawNeedless, "home warns that a copy waits")
+			a.mustWarnOfCopy = false
+			return
+		}
 		require(!a.warned && !a.h.hasRoom(a.seen.Need), LawNeedless, "home warns of a shortage")
 		a.warned = true
 	case stay.SendTurn:

@@ -5,6 +5,7 @@ import (
 	"slices"
 	"time"
 
+	"mosix/internal/abi"
 	"mosix/migrator"
 	"mosix/migrator/stay"
 )
@@ -22,10 +23,9 @@ const (
 type silenceFacts struct {
 	heard     stay.Time
 	urged     stay.Time // the first urgent signal since then, or 0
-	everUrged bool
-	wasSilent bool // since then
-	hostLost  bool // at the last look
-	doomed    bool // the guest cannot go on
+	wasSilent bool      // since then
+	hostLost  bool      // at the last look
+	doomed    bool      // the guest cannot go on
 	retryAt   stay.Time
 	lookedAt  stay.Time // the last Examine
 	mustLook  bool      // in this step, if it is in doubt
@@ -125,7 +125,9 @@ func (a *away) mayResume() bool {
 }
 
 func (a *away) mayEndBySignal() bool {
-	return a.isFree() && a.hasLease() && a.hasOutage() && a.urged != 0 && a.seen.Fatal != 0
+	unreachable := a.isFree() && a.hasLease() && a.hasOutage() && a.urged != 0
+	tooLarge := a.mayTakeOver() && a.arrival == nil && !a.ending && !a.h.hasRoom(a.seen.Need)
+	return a.seen.Need.Fatal != 0 && (unreachable || tooLarge)
 }
 
 func (a *away) mayInquire() bool {
@@ -154,7 +156,8 @@ func (a *away) checkRescue(task stay.HomeTask) {
 	case stay.TakeOver:
 		require(a.needsTakeover() && (x.Why != "") == a.doomed, LawNeedless, "home takes over")
 		require(a.mayTakeOver() && a.arrival == nil, LawAlone, "a takeover does not wait")
-		require(a.h.hasRoom(a.seen.Need), LawRoom, "a takeover does not wait for memory")
+		require(x.Overdraws != a.h.hasRoom(a.seen.Need), LawRoom, "a takeover endangers other processes")
+		require(!x.Overdraws || a.seen.Need.Urgent && a.seen.Need.Fatal == 0, LawRoom, "a takeover does not wait for memory")
 		a.promise = a.h.promiseMemory(a.seen.Need)
 		a.dismissed, a.rebuilding = true, true
 		a.lacksMemory = false
@@ -166,8 +169,10 @@ func (a *away) checkRescue(task stay.HomeTask) {
 		require(a.hasRun() || a.dismissed, LawImage, "the next agent would continue a lost process")
 		a.ending = true
 	case stay.EndBySignal:
-		require(a.mayEndBySignal() && x.Signal == a.seen.Fatal, LawNeedless, "home ends a process by a signal")
-		a.ending = true
+		forOffer := a.mustEnd && x.Signal == abi.SIGTERM
+		require(forOffer || a.mayEndBySignal() && x.Signal == a.seen.Need.Fatal, LawNeedless, "home ends a process by a signal")
+		a.ending, a.mustEnd = true, false
+		a.lacksMemory = a.lacksMemory && forOffer
 	default:
 		return
 	}
@@ -183,7 +188,7 @@ func (a *away) checkExamined(e stay.Examined) {
 	case a.mayTakeOver() && a.arrival != nil:
 		require(a.arrival.brokenOff, LawDeadline, "a homecoming delays a takeover")
 	case a.mayTakeOver():
-		require(!a.h.hasRoom(e.Need) && a.warned, LawDeadline, "home does not take over, and does not say why")
+		require(!a.h.hasRoom(e.Need) && !e.Need.Urgent && a.warned, LawDeadline, "home does not take over, and does not say why")
 		a.lacksMemory = true
 	case a.mayInquire():
 		require(!a.couldBeDenied(), LawDeadline, "home does not ask for an overdue guest")

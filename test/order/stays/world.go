@@ -23,7 +23,7 @@ import (
 const (
 	LawLease    = "At most one instance runs beyond a lease."
 	LawImage    = "A process continues at home only from its latest image, or from a valid copy."
-	LawEvicted  = "Home does not give up the copy of a guest that its host kills for the owner."
+	LawEvicted  = "Home never gives up a valid copy."
 	LawAnswer   = "Each order gets one true answer."
 	LawDeadline = "A wait ends by its deadline, and does not time out before."
 	LawNeedless = "No takeover, move home, refusal or loss happens without a cause."
@@ -108,8 +108,7 @@ type shadow struct {
 	spoiled  bool // the image in the region is useless
 	claimed  bool // by Commit or a takeover, so the guest need not be dead
 	hasCopy  bool
-	givenUp  bool // home has dropped a valid copy
-	evicted  bool // the host has killed the guest for its owner
+	uncopied int // an urgent signal since the copy, or 0
 	copiedAt stay.Time
 	taking   bool // as the store says
 
