@@ -66,14 +66,6 @@ func (g *Guest) bothLocked(c *call, row *homeproxy.Row, args [6]uint64) step {
 		if off := g.realtime() - kern.Now(kern.ClockRealtime); max(off, -off) < clocksAgree {
 			return hostend.Proceed
 		}
-	case abi.SysPrctl: // home makes the call first and, if it succeeds there, the guest's kernel
-		req, errno, class := homeproxy.NewCall(c.Nr, args).Gather(g)
-		if errno != 0 {
-			return hostend.Answer(-int64(errno))
-		}
-		if class == homeproxy.Both {
-			return hostend.Forward(req)
-		}
 	}
 	return hostend.ComeHome(row.Name)
 }
