@@ -52,6 +52,8 @@ type Facts struct {
 	IsAgent  bool
 	Confined bool // see Confined
 	Thorough bool
+	// SpaceLimit is the soft RLIMIT_AS.
+	SpaceLimit uint64
 	// LocksSecrets says that it has locked memory, other than an unused pool of libgcrypt.
 	LocksSecrets bool
 	Unread       []string // files that could not be read, and why

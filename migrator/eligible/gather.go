@@ -64,6 +64,7 @@ func Gather(fs procfs.FS, pid int, o Options) (Facts, error) {
 		f.Portable = IsPortable(fs, pid)
 		if limits, err := fs.Limits(pid); err == nil {
 			f.Confined = Confined(limits[kern.LimitAS].Hard, limits[kern.LimitData].Hard)
+			f.SpaceLimit = limits[kern.LimitAS].Soft
 		}
 		f.Bounds = o.Groups.Of(pid)
 		f.Frozen = f.Bounds.Freezer.Frozen()

@@ -37,11 +37,24 @@ func Confined(space, data uint64) bool {
 // ConfinedWhy explains the refusal of a process that is Confined.
 const ConfinedWhy = "It has a hard limit on its memory (ulimit -v or -d), under which it might be unable to come home; set only the soft limit, or give the agent CAP_SYS_RESOURCE."
 
+// isCramped reports whether the page of counts, which RLIMIT_AS counts too, could soon make an mmap fail.
+func (f *Facts) isCramped() bool {
+	const margin = 1 << 20
+	var size uint64
+	for i := range f.Areas {
+		size += f.Areas[i].Len()
+	}
+	return size < f.SpaceLimit && f.SpaceLimit-size < margin
+}
+
 // judgeSize refuses processes with more areas than a kernel allows, or with more threads and areas
 // than fit into the region. Otherwise the move would fail after all memory was copied.
 func judgeSize(r *refusals, f *Facts, t *Target) {
 	if f.Confined {
 		r.add(Limit, ConfinedWhy, "/proc/%d/limits", f.PID)
+	}
+	if f.isCramped() {
+		r.add(Limit, "It has nearly used up its address space (ulimit -v), and a move takes some of the rest; raise the limit.", "/proc/%d/limits", f.PID)
 	}
 	const few = 300 // most processes have fewer areas and threads
 	if len(f.Areas) < few && len(f.Threads) < few {

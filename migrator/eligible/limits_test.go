@@ -52,3 +52,20 @@ func TestTooMuchOfIt(t *testing.T) {
 		t.Errorf("an image of %d bytes was taken for one of %d", real, said)
 	}
 }
+
+// A process stays if its page of counts could take the room of its next mmap.
+func TestNearLimitOfAddressSpace(t *testing.T) {
+	f := recorded(t, 4711, false)
+	var size uint64
+	for _, a := range f.Areas {
+		size += a.Len()
+	}
+	for limit, stays := range map[uint64]bool{size + 64<<10: true, size + 2<<20: false, ^uint64(0): false} {
+		f.SpaceLimit = limit
+		r := &refusals{}
+		judgeSize(r, &f, nil)
+		if got := words(r.done()); slices.Contains(got, Limit) != stays {
+			t.Errorf("with %d of %d bytes in use: %q", size, limit, got)
+		}
+	}
+}
