@@ -32,10 +32,9 @@ func (m *Machine) Kill(c *Call, to Target, sig int, info func() (abi.Siginfo, bo
 		return Park
 	}
 	harms := func(t *thread) bool { return to.has(t) && t != c.thread && (m.restarts&bit == 0 || t.partial.isSet()) }
-	if slices.ContainsFunc(m.threads, harms) && m.process.Signals(c.TID).Caught&bit != 0 {
-		return m.queueOwn(c, to, info)
-	}
-	if c.WrongUID && (m.process.Signals(c.TID).Caught&bit != 0 || m.IsBlocked(to, sig)) { // the program can see its siginfo
+	interrupts := slices.ContainsFunc(m.threads, harms) && m.process.Signals(c.TID).Caught&bit != 0
+	showsWrongUID := c.WrongUID && (m.process.Signals(c.TID).Caught&bit != 0 || m.IsBlocked(to, sig))
+	if interrupts || showsWrongUID {
 		return m.queueOwn(c, to, info)
 	}
 	m.disturb(to, bit)
