@@ -16,7 +16,9 @@ type breach struct {
 }
 
 // breaks is emptied when the next release is recorded.
-var breaks = []breach{}
+var breaks = []breach{
+	{record: "commands.txt", fact: `^mosixctl sim office$`, words: "`mosixctl sim office` is removed"},
+}
 
 func breaksOf(record string) (list []breach) {
 	for _, b := range breaks {
