@@ -2,7 +2,6 @@ package eligible
 
 import (
 	"math/rand/v2"
-	"reflect"
 	"slices"
 	"testing"
 	"time"
@@ -124,7 +123,7 @@ func TestPassage(t *testing.T) {
 	} {
 		f, host := &Facts{CPU: processors[c.home].cpu()}, c.host.cpu()
 		got := f.PassageTo(host)
-		if got.Lacks = nil; !reflect.DeepEqual(got, c.want) {
+		if got != c.want {
 			t.Errorf("%s to %s: %+v", processors[c.home].name, processors[c.host.processor].name, got)
 		}
 	}

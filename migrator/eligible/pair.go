@@ -57,8 +57,7 @@ func (f *Facts) counted(to CPU) (CPU, CPU) {
 
 // Passage says what a move to another processor needs.
 type Passage struct {
-	Lacks []string // instructions for which the process comes home
-	Host  uint64   // for stub.Lacking.Host
+	Host uint64 // for stub.Lacking.Host
 	// Sets and Narrow are for libc.Need.
 	Sets   uint64
 	Narrow bool
@@ -67,8 +66,8 @@ type Passage struct {
 // PassageTo returns what the process of f needs on a processor to which it can move.
 func (f *Facts) PassageTo(to CPU) Passage {
 	from := f.CPU
-	p := Passage{Lacks: append(Faulting(from, to), Missing(from, to)...)}
-	if len(p.Lacks) > 0 {
+	var p Passage
+	if len(Faulting(from, to))+len(Missing(from, to)) > 0 {
 		p.Host = stub.LacksInstructions
 	}
 	if from.Kind() == to.Kind() {

@@ -8,6 +8,7 @@ import (
 	"strings"
 	"testing"
 
+	"mosix/internal/stub"
 	"mosix/internal/xsave"
 )
 
@@ -187,9 +188,9 @@ func TestPortable(t *testing.T) {
 			if closed := ReachSameBits.Closed(plain.CPU, processors[j].cpu()); (len(closed) == 0) != (len(r.done()) == 0) || !PortableMoves(plain.CPU, processors[j].cpu()) {
 				t.Errorf("%s to %s: status says %q, explain %v", processors[i].name, processors[j].name, closed, r.done())
 			}
-			lacks, missing := f.PassageTo(processors[j].cpu()).Lacks, Missing(f.CPU, processors[j].cpu())
-			if len(lacks) < len(missing) || len(plain.PassageTo(processors[j].cpu()).Lacks) > len(lacks) {
-				t.Errorf("%s to %s: it is watched for %q, and may use %q", processors[i].name, processors[j].name, lacks, missing)
+			missing := Missing(f.CPU, processors[j].cpu())
+			if len(missing) > 0 && f.PassageTo(processors[j].cpu()).Host&stub.LacksInstructions == 0 {
+				t.Errorf("%s to %s: it may use %q, and would not come home for them", processors[i].name, processors[j].name, missing)
 			}
 		}
 	}

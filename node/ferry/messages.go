@@ -22,11 +22,8 @@ type Offer struct {
 	Threads  uint32
 	Bytes    uint64 // estimated size of the memory
 	Ready    float64
-	CPUTime  uint64 // CPU time used so far, ns
-	VDSO     string // build id of home's vDSO
-	// Lacks lists instructions that the process may use and the target's processor lacks. The guest
-	// goes home to execute them.
-	Lacks    []string
+	CPUTime  uint64  // CPU time used so far, ns
+	VDSO     string  // build id of home's vDSO
 	Auto     bool    // a balancer has decided the move, not a user
 	Cause    string  // as in api.Move.Cause
 	Call     string  // as in api.Move.Call
@@ -47,7 +44,7 @@ type Offer struct {
 // Encode returns the payload of an Offer frame.
 func (o Offer) Encode() []byte {
 	b := wire.OfferBody{Process: o.Process, Epoch: o.Epoch, Homeward: o.Homeward, UID: o.UID, Command: o.Command, Threads: o.Threads, Bytes: o.Bytes,
-		ReadyMilli: uint64(o.Ready * 1000), CPUTime: o.CPUTime, VDSO: o.VDSO, Lacks: o.Lacks, Auto: o.Auto, Cause: o.Cause, Call: o.Call, Reason: o.Reason,
+		ReadyMilli: uint64(o.Ready * 1000), CPUTime: o.CPUTime, VDSO: o.VDSO, Auto: o.Auto, Cause: o.Cause, Call: o.Call, Reason: o.Reason,
 		Load: o.Load, CPUs: o.CPUs, Speed: o.Speed, Relief: o.Relief, Token: o.token, Protected: o.Protected, Limit: o.Limit, Processor: o.Processor}
 	for _, p := range o.Others {
 		b.Others = append(b.Others, wire.Relative{PID: p.PID, Start: p.Start})
@@ -65,7 +62,7 @@ func DecodeOffer(payload []byte) (Offer, error) {
 		return Offer{}, err
 	}
 	o := Offer{Process: b.Process, Epoch: b.Epoch, Homeward: b.Homeward, UID: b.UID, Command: b.Command, Threads: b.Threads, Bytes: b.Bytes,
-		Ready: float64(b.ReadyMilli) / 1000, CPUTime: b.CPUTime, VDSO: b.VDSO, Lacks: b.Lacks, Auto: b.Auto, Explicit: !b.Auto, Cause: b.Cause, Call: b.Call, Reason: b.Reason,
+		Ready: float64(b.ReadyMilli) / 1000, CPUTime: b.CPUTime, VDSO: b.VDSO, Auto: b.Auto, Explicit: !b.Auto, Cause: b.Cause, Call: b.Call, Reason: b.Reason,
 		Load: b.Load, CPUs: b.CPUs, Speed: b.Speed, Relief: b.Relief, token: b.Token, Protected: b.Protected, Limit: b.Limit, Processor: b.Processor}
 	if len(b.Others) >= image.MaxMembers {
 		return o, fmt.Errorf("a family of %d processes, the limit is %d", len(b.Others)+1, image.MaxMembers)

@@ -11,8 +11,7 @@ import (
 
 func TestOfferOfAFamily(t *testing.T) {
 	p := func(pid id.HomePID) id.Process { return id.Process{Home: "n1", PID: pid, Start: uint64(pid) * 7} }
-	o := Offer{Process: p(10), Others: []id.Process{p(11), p(9)}, Epoch: 3, UID: 1000, Command: "x", Ready: 1, Cause: "command", Explicit: true,
-		Lacks: []string{"sha_ni", "gfni"}}
+	o := Offer{Process: p(10), Others: []id.Process{p(11), p(9)}, Epoch: 3, UID: 1000, Command: "x", Ready: 1, Cause: "command", Explicit: true}
 	got, err := DecodeOffer(o.Encode())
 	if err != nil || !reflect.DeepEqual(got, o) {
 		t.Fatalf("%+v, %v; want %+v", got, err, o)

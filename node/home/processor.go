@@ -1,8 +1,6 @@
 package home
 
 import (
-	"slices"
-
 	"mosix/internal/id"
 	"mosix/migrator/eligible"
 	"mosix/migrator/libc"
@@ -23,10 +21,8 @@ func prepareFor(t *eligible.Target, fs []eligible.Facts, offer *ferry.Offer) (ma
 			return nil, &ferry.RefusedError{Refusals: rs}
 		}
 		p := fs[i].PassageTo(t.CPU)
-		offer.Lacks, offer.Processor.Host = append(offer.Lacks, p.Lacks...), offer.Processor.Host|p.Host
+		offer.Processor.Host |= p.Host
 		needs[who] = libc.Need{Sets: p.Sets, Narrow: p.Narrow, Optional: fs[i].Portable}
 	}
-	slices.Sort(offer.Lacks)
-	offer.Lacks = slices.Compact(offer.Lacks)
 	return needs, nil
 }
