@@ -143,6 +143,8 @@ func (m *Machine) decide(c *Call) Step {
 		return Step{state: Uncopied}
 	} else if t.needs && m.IsFreezing() { // signals go on waiting for it
 		return Park
+	} else if m.halted { // the thread must stop first
+		return Repeat
 	}
 	s := m.process.Decide(c, !t.blocked && !t.partial.isSet() && m.isCalm(c))
 	if s.state == AtHome && m.IsInterrupted(c) {
@@ -292,7 +294,7 @@ func (m *Machine) cancel(c *Call) {
 // Due lists the requests that home must answer soon. Any other call may block for as long as the program wants.
 func (m *Machine) Due() (due []wire.CancelBody) {
 	for c := range m.InFlight {
-		if c.cancelled {
+		if c.cancelled && (!m.halted || m.IsFreezing()) { // a frozen shadow ends no call
 			due = append(due, wire.CancelBody{TID: c.TID, Seq: c.Seq})
 		}
 	}
