@@ -111,6 +111,7 @@ UNINSTALLER = { echo '\#!/bin/bash -e'; MAKEFLAGS= $(MAKE) --no-print-directory 
 install: ## install the programs, systemd unit, manual pages, completions and bindings below PREFIX (needs root; builds if a source is newer than bin)
 	@test -x $(BIN)/mosixd -a -x $(BIN)/mosixctl && \
 		test -z "$$(find * -path bin -prune -o -type f -newer $(BIN)/mosixd -print -quit)" || $(MAKE) build
+	@if [ -z "$(DESTDIR)" ]; then MOSIXCTL=$(PREFIX)/bin/mosixctl packaging/scripts/preinstall; fi
 	install -D -m 755 -t $(DESTDIR)$(PREFIX)/bin $(BIN)/mosixd $(BIN)/mosixctl
 	install -d $(dir $(SERVICE) $(COMPLETIONS)) $(SHARE)/man/man{1,5,8}
 	umask 022; sed 's|/usr/local/bin/|$(PREFIX)/bin/|' packaging/mosixd.service >$(SERVICE)
@@ -127,6 +128,7 @@ install: ## install the programs, systemd unit, manual pages, completions and bi
 	mv $(SHARE)/man/man1/mosixd.8 $(SHARE)/man/man8
 	umask 022; set -- $(COMPLETIONS); for shell in bash zsh fish; do $(BIN)/mosixctl completion $$shell >$$1; shift; done
 	@if [ -z "$(DESTDIR)" -a -d /run/systemd/system ]; then systemctl daemon-reload; fi
+	@if [ -z "$(DESTDIR)" -a -e /run/mosix-upgrade ]; then rm /run/mosix-upgrade; $(PREFIX)/bin/mosixctl agent start; fi
 
 uninstall: ## stop the agent and remove the installed files; configuration and keys stay
 	@if [ -z "$(DESTDIR)" -a -x $(PREFIX)/bin/mosixctl ]; then $(PREFIX)/bin/mosixctl agent stop || true; fi
@@ -354,7 +356,7 @@ soak-chaos:
 	$(call part,./test/chaos)
 
 soak-release:
-	$(call part,./test/survive -run '^TestBesideRelease$$')
+	$(call part,./test/usage -run '^TestUpgrade$$')
 
 soak-qemu:
 	$(call part,./test/vm ./test/workloads -run '^TestLabOnOldKernel$$|^TestContainerWithCgroup2$$|^TestKernels$$|^TestEmulated|^TestHomeOnNFS$$')

@@ -93,8 +93,8 @@ func (l *Lab) configOf(n Node, o Options) config.Config {
 	return c
 }
 
-// writeConfig writes the keys of c that differ from the defaults. An older agent refuses keys that
-// it does not know, and can still run in the lab if they are left out.
+// writeConfig writes the keys of c that differ from the defaults. So the lab can
+// also run an agent of another release, which refuses keys that it does not know.
 func writeConfig(path string, c config.Config) error {
 	defaults := config.Default()
 	defaults.Name = "" // the default is the host name, which is another inside the node

@@ -34,6 +34,9 @@ const adoptTime = 10 * time.Second
 // adopt takes charge of the shadows and guests that an earlier agent of this node has left, and
 // undoes moves that were not committed. The regions in the processes are the only journal.
 func (a *adopter) adopt() error {
+	if err := refuseOtherRegions(a.conf.RunDir); err != nil {
+		return err
+	}
 	pids, err := procfs.Default.PIDs()
 	if err != nil {
 		return err

@@ -94,7 +94,7 @@ func (cs *commands) Status(ctx context.Context) (api.Status, error) {
 			x = api.Node{Load: float64(e.UpperMilli) / 1000, CPUs: float64(e.CPUMilli) / 1000, Speed: float64(e.SpeedMilli) / 1000,
 				MemTotalBytes: e.MemTotal, MemFreeBytes: e.MemFree, Guests: int(e.Guests), Away: int(e.Away), NodeWishes: wishesOf(e.Caps)}
 		}
-		x.Name, x.ID, x.Address, x.State, x.Self = m.Name, m.PeerID, m.Addr.String(), string(m.State), m.Self
+		x.Name, x.ID, x.Address, x.State, x.Self = m.Name, m.PeerID, m.Addr.String(), stateOf(m), m.Self
 		x.CertificateEndUnixMS, x.Admits = m.Expires.UnixMilli(), m.Admits
 		x.Unreachable = cs.cluster.reach.isClosed(m)
 		link := cs.links.To(m.Name)
@@ -378,6 +378,7 @@ func (cs *commands) explain(ctx context.Context, asker control.Asker, pid id.Hom
 			e.Anchors = append(e.Anchors, api.Anchor{Name: a.Name, Bytes: a.Len()})
 		}
 		e.Elsewhere = cs.targets.elsewhere(ctx, fs, rightsOf(asker, false))
+		e.Elsewhere = append(e.Elsewhere, cs.cluster.versionRefusals(cs.cluster.otherVersions()...)...)
 	}
 	e.Unfit = cs.balance.unfit(f, false)
 	own := eligible.Judge(f, cs.permits.balancerFor(f), nil)
@@ -426,6 +427,7 @@ func (cs *commands) warnings() []api.Warning {
 	ws = append(ws, cs.past.Losses()...)
 	ws = append(ws, cs.rules.Warnings()...)
 	ws = append(ws, cs.cluster.reach.warnings(cs.cluster.peer.Members())...)
+	ws = append(ws, cs.cluster.versionWarnings()...)
 	for _, p := range cs.cluster.peer.Problems() {
 		ws = append(ws, api.Warning(p))
 	}

@@ -55,6 +55,11 @@ func (cl *cluster) hostState(host id.Node) peer.State {
 	}
 }
 
+// runsOtherVersion is false before this node has joined the cluster.
+func (cl *cluster) runsOtherVersion(n id.Node) bool {
+	return cl.hostState(n) != "" && cl.peer.RunsOtherVersion(n)
+}
+
 // ask sends a request to another agent and reads its answer.
 func (cl *cluster) ask(ctx context.Context, to id.Node, q request, answer any) error {
 	return cl.askFor(ctx, to, q, answer, maxRequest)
@@ -62,6 +67,9 @@ func (cl *cluster) ask(ctx context.Context, to id.Node, q request, answer any) e
 
 // askFor is like ask, but reads an answer of at most limit bytes.
 func (cl *cluster) askFor(ctx context.Context, to id.Node, q request, answer any, limit int64) error {
+	if !crossesVersions(q.Op) && cl.runsOtherVersion(to) {
+		return fmt.Errorf("%s runs another version of mosix", to)
+	}
 	c, err := cl.net.Dial(ctx, to, transport.ProtoControl)
 	if err != nil {
 		cl.reach.doubt(to, err)
@@ -94,7 +102,7 @@ func (cl *cluster) newsDue() string {
 			continue
 		}
 		alone = false
-		if !loads[m.Name] && time.Since(m.Since) < joinTime {
+		if !loads[m.Name] && !m.OtherVersion && time.Since(m.Since) < joinTime {
 			return fmt.Sprintf("%s has not announced its load yet", m.Name)
 		}
 	}

@@ -8,6 +8,7 @@ import (
 
 	"mosix/internal/image"
 	"mosix/migrator/eligible"
+	"mosix/node/api"
 )
 
 // elsewhere returns the refusals that apply to the family fs only on some nodes, because their
@@ -19,7 +20,7 @@ func (tg *targets) elsewhere(ctx context.Context, fs []eligible.Facts, asker eli
 		ts []eligible.Target
 	)
 	for _, m := range tg.cluster.peer.Members() {
-		if m.Self || m.State != "alive" {
+		if m.Self || stateOf(m) != api.NodeAlive {
 			continue
 		}
 		wg.Go(func() {

@@ -61,7 +61,7 @@ func (cs *commands) snapshot() metrics.Snapshot {
 	s.Alone = true
 	if cs.cluster.peer != nil {
 		for _, m := range cs.cluster.peer.Members() {
-			s.Members[string(m.State)]++
+			s.Members[stateOf(m)]++
 			s.Alone = s.Alone && (m.Self || m.State != peer.Alive)
 			if !m.Self && m.State == peer.Alive {
 				l := cs.links.To(m.Name)

@@ -31,7 +31,7 @@ const opRehome = "rehome"
 
 type rehomeAnswer struct {
 	Ready bool   `json:"ready"`
-	Error string `json:"error"` // an older agent has the same key
+	Error string `json:"error"`
 }
 
 // Rehome implements control.Jobs.
@@ -43,6 +43,8 @@ func (jc *jobCommands) Rehome(ctx context.Context, asker control.Asker, req api.
 		return nil, fmt.Errorf("node %q: %w; mosixctl status lists the nodes", req.To, control.ErrNoNode)
 	case to == jc.name:
 		return nil, fmt.Errorf("%w: %s is already the home of this node's processes", control.ErrInvalid, to)
+	case jc.cluster.runsOtherVersion(to):
+		return nil, fmt.Errorf("%w: %s", control.ErrForbidden, jc.cluster.sayOtherVersion(to))
 	case asker.Root():
 		return nil, fmt.Errorf("%w: no job gets root's rights on another node; give the command as the user of the job", control.ErrForbidden)
 	}
@@ -118,7 +120,7 @@ func (jc *jobCommands) answerRehome(c transport.Conn, q relayed, warrant []byte)
 func (jc *jobCommands) startReceiver(a control.Account, q relayed) (*os.File, error) {
 	var gids []uint32
 	for name, gid := range a.NamedGroups() {
-		if q.Groups == nil || slices.Contains(q.Groups, name) {
+		if slices.Contains(q.Groups, name) {
 			gids = append(gids, gid)
 		}
 	}

@@ -28,7 +28,7 @@ type relayed struct {
 	control.Request
 	User string `json:"user,omitempty"` // empty: the user has no name
 	Root bool   `json:"root,omitempty"`
-	// Groups has the names of the groups of the user's process, for opRehome. An older agent sends nil.
+	// Groups has the names of the groups of the user's process, for opRehome.
 	Groups     []string `json:"groups,omitzero"`
 	NoNewPrivs bool     `json:"no_new_privs,omitempty"` // for opRehome: the receiver gets that flag
 }
@@ -57,7 +57,7 @@ func (cs *commands) Relay(ctx context.Context, asker control.Asker, node string,
 		return reply, fmt.Errorf("%s does not answer %s", to, cs.name)
 	}
 	if reply.Code < http.StatusOK || http.StatusText(reply.Code) == "" {
-		return reply, fmt.Errorf("%s has an earlier release of mosix, which takes commands only on the node itself", to)
+		return reply, fmt.Errorf("%s answers with the invalid status %d", to, reply.Code)
 	}
 	return reply, nil
 }

@@ -25,6 +25,7 @@ contents:
   - {src: root/etc/profile.d/mosix.sh, dst: /usr/share/mosix/etc/mosix.sh, packager: deb}
   - {src: /usr/share/mosix/mosix.py, dst: /usr/lib/python3/dist-packages/mosix.py, type: symlink, packager: deb}
 scripts:
+  preinstall: scripts/preinstall
   postinstall: scripts/postinstall
   preremove: scripts/preremove
   postremove: scripts/postremove

@@ -5,6 +5,7 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
+	"math"
 	"net/netip"
 
 	"mosix/internal/identity"
@@ -16,18 +17,20 @@ const (
 
 	flagLeaving = 1 << 0 // the node is leaving: when it goes silent, it becomes Left, not Dead
 	flagAdmits  = 1 << 1 // the node can admit others
-	// With flagAdmits, one of these two says how. An older agent sets neither.
+	// With flagAdmits, one of these two says how.
 	flagAuthority = 1 << 2 // the node has the authority's key
 	flagWarrant   = 1 << 3 // it has only a warrant
 	flagLasting   = 1 << 4 // with flagWarrant: the warrant needs no renewal
+	flagVersion   = 1 << 5 // the low 16 bits of Started are the agent's version
 )
 
 var errMeta = errors.New("invalid node metadata")
 
 // meta is the metadata of a node in memberlist, at most 512 bytes. The node signs it, so no other
-// member can announce a wrong address for it. Version 1, numbers big-endian:
+// member can announce a wrong address for it. Agents of all versions read it, and refuse
+// further bytes. So the layout never changes. Numbers are big-endian:
 //
-//	version 1 | flags 1 | started 8 | address 1+4 or 1+16 | ports: membership 2, libp2p 2, direct 2 | certificate 2+n | signature 64
+//	metaVersion 1 | flags 1 | started 8 | address 1+4 or 1+16 | ports: membership 2, libp2p 2, direct 2 | certificate 2+n | signature 64
 type meta struct {
 	Flags   byte
 	Started uint64 // when mosixd was started, in ns of Unix time; changes with each restart
@@ -36,6 +39,20 @@ type meta struct {
 	P2P     uint16
 	Direct  uint16
 	Cert    []byte
+}
+
+// setVersion puts the agent's version into m. Started still changes with each restart.
+func (m *meta) setVersion(version uint16) {
+	m.Flags |= flagVersion
+	m.Started = m.Started&^math.MaxUint16 | uint64(version)
+}
+
+// version returns the agent's version, or 0 if it announces none.
+func (m *meta) version() uint16 {
+	if m.Flags&flagVersion == 0 {
+		return 0
+	}
+	return uint16(m.Started)
 }
 
 func (m meta) body() []byte {

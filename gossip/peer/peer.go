@@ -24,8 +24,10 @@ import (
 
 	"mosix/gossip"
 	"mosix/internal/config"
+	"mosix/internal/fault"
 	"mosix/internal/id"
 	"mosix/internal/identity"
+	"mosix/internal/protocol"
 	"mosix/internal/tick"
 	"mosix/internal/transport"
 )
@@ -105,7 +107,7 @@ func Start(o Options) (*Peer, error) {
 			o.Config.Name, o.Identity.Name(), o.Identity.Name())
 	}
 	p := &Peer{
-		o: o, log: o.Logger, started: time.Now(), table: newTable(o.Identity), inbox: make(chan []byte, 1024),
+		o: o, log: o.Logger, started: time.Now(), table: newTable(o.Identity, ownVersion()), inbox: make(chan []byte, 1024),
 		problems: problems{log: o.Logger}, roster: roster{gossip.NewList()},
 		rejoin: make(chan struct{}, 1), seeds: make(map[string][]netip.AddrPort),
 	}
@@ -126,6 +128,17 @@ func Start(o Options) (*Peer, error) {
 	p.stopped.Go(func() { p.joinForever(ctx) })
 	p.stopped.Go(func() { p.followNetwork(ctx, at) })
 	return p, nil
+}
+
+// nextVersion is a fault point for tests on one machine. Armed with an error before the agent starts, it
+// makes the node a member of the next version.
+var nextVersion = fault.Register("agent-of-next-version")
+
+func ownVersion() uint16 {
+	if nextVersion.Hit() != nil {
+		return protocol.Version + 1
+	}
+	return protocol.Version
 }
 
 func (p *Peer) period() time.Duration { return time.Duration(p.o.Config.Period) }
@@ -188,6 +201,7 @@ func (p *Peer) meta() []byte {
 		Started: uint64(p.started.UnixNano()), Addr: p.Addr().Addr(), Port: p.Addr().Port(), P2P: uint16(p2p), Direct: uint16(direct),
 		Cert: p.o.Identity.Certificate(),
 	}
+	m.setVersion(p.table.version)
 	if p.leaving.Load() {
 		m.Flags |= flagLeaving
 	}
@@ -290,6 +304,10 @@ func (p *Peer) receive(raw []byte) {
 		return
 	}
 	e, err := p.table.accept(raw)
+	if err == nil && p.table.runsOtherVersion(e.From) {
+		p.table.answered(e.From)
+		return
+	}
 	var msg gossip.Message
 	if err == nil {
 		msg, err = gossip.Decode(e.Msg)
@@ -338,6 +356,9 @@ func (p *Peer) Members() []Member { return p.table.all() }
 
 // State returns the state of member n, or "" if this node does not know it.
 func (p *Peer) State(n id.Node) State { return p.table.state(n) }
+
+// RunsOtherVersion reports whether n is a member whose agent runs, and has another version.
+func (p *Peer) RunsOtherVersion(n id.Node) bool { return p.table.runsOtherVersion(n) }
 
 // View returns the known loads of other nodes, the newest first. Each entry is only a hint.
 func (p *Peer) View() []gossip.Entry {

@@ -162,7 +162,7 @@ func admittedTable(t *testing.T) (c *cluster, tab *table, other *identity.Identi
 		}
 		return &memberlist.Node{Name: string(i.Name()), Addr: net.IPv4(127, 0, 0, 1).To4(), Port: 1000, Meta: m.sign(i.PrivateKey())}
 	}
-	tab = newTable(self)
+	tab = newTable(self, 0)
 	tab.join(as(other, meta{Started: 1}))
 	if len(tab.all()) != 1 {
 		t.Fatalf("table %+v", tab.all())

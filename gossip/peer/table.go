@@ -43,12 +43,14 @@ type Member struct {
 	Admits  bool // it can admit other machines
 	Cert    identity.Certificate
 
-	// HasAuthority and HasWarrant say how it can admit machines. An older agent reports neither.
+	// HasAuthority and HasWarrant say how it can admit machines.
 	HasAuthority, HasWarrant bool
 	// Lasting says that its warrant needs no renewal by the authority.
 	Lasting bool
 	// Ended says that it was removed, and that its agent has ended.
 	Ended bool
+	// OtherVersion says that its agent has another protocol.Version. The two nodes then exchange no loads.
+	OtherVersion bool
 }
 
 const (
@@ -63,6 +65,7 @@ const (
 type table struct {
 	self      id.Node
 	selfKey   []byte
+	version   uint16 // of this agent
 	authority func(cert []byte, now time.Time) (identity.Certificate, error)
 	now       func() time.Time
 
@@ -84,9 +87,9 @@ type member struct {
 	seen  window
 }
 
-func newTable(ident *identity.Identity) *table {
+func newTable(ident *identity.Identity, version uint16) *table {
 	return &table{
-		self: ident.Name(), selfKey: ident.Cert.Key,
+		self: ident.Name(), selfKey: ident.Cert.Key, version: version,
 		authority: ident.Check,
 		now:       time.Now, members: make(map[id.Node]*member), wake: make(chan struct{}, 1), list: gossip.NewList(),
 	}
@@ -281,7 +284,7 @@ func (t *table) publicLocked(x *member) Member {
 		Name: x.cert.Name, PeerID: x.cert.PeerID(), Addr: netip.AddrPortFrom(x.meta.Addr, x.meta.Port), State: x.state, Since: x.since,
 		Expires: x.cert.Expires, Self: x.cert.Name == t.self, Admits: x.meta.Flags&flagAdmits != 0, Cert: x.cert,
 		HasAuthority: x.meta.Flags&flagAuthority != 0, HasWarrant: x.meta.Flags&flagWarrant != 0, Lasting: x.meta.Flags&flagLasting != 0,
-		Ended: x.state == Removed && x.gone,
+		Ended: x.state == Removed && x.gone, OtherVersion: x.meta.version() != t.version,
 	}
 }
 
@@ -313,6 +316,13 @@ func (t *table) state(n id.Node) State {
 		return x.state
 	}
 	return ""
+}
+
+func (t *table) runsOtherVersion(n id.Node) bool {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	x := t.members[n]
+	return x != nil && !x.gone && x.meta.version() != t.version
 }
 
 // resolve returns the address of a member for the transport. It also finds dead members, because
@@ -369,7 +379,7 @@ func (t *table) accept(raw []byte) (envelope, error) {
 	return e, nil
 }
 
-// roster returns the list of live members, including this node. changed reports whether the list
+// roster returns the list of live members of this version, including this node. changed reports whether the list
 // was rebuilt by this call. gone lists the nodes that have dropped out of it.
 func (t *table) roster() (list *gossip.List, gone []id.Node, changed bool) {
 	t.mu.Lock()
@@ -380,7 +390,8 @@ func (t *table) roster() (list *gossip.List, gone []id.Node, changed bool) {
 	t.dirty = false
 	var names []id.Node
 	for name, x := range t.members {
-		if (x.state == Alive || x.state == Suspect) && t.now().Before(x.cert.Expires) {
+		live := (x.state == Alive || x.state == Suspect) && t.now().Before(x.cert.Expires)
+		if live && x.meta.version() == t.version {
 			names = append(names, name)
 		}
 	}

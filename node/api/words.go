@@ -8,7 +8,9 @@ const (
 	NodeLeft    = "left"
 	NodeExpired = "expired" // its certificate has expired
 	NodeRemoved = "removed" // it was removed from the cluster
-	NodeOff     = "off"     // it was admitted, but is no member now; only with ?admitted=1
+	// NodeOtherVersion is alive, but exchanges no loads and no processes with the answering node.
+	NodeOtherVersion = "other-version"
+	NodeOff          = "off" // it was admitted, but is no member now; only with ?admitted=1
 )
 
 // Values of Node.AdmitsWith.
@@ -38,6 +40,7 @@ const (
 	WarnNotAdmitted = "not-admitted"  // a node presents no valid certificate
 	WarnName        = "name-taken"    // two machines have the same name
 	WarnUnreachable = "unreachable"   // a node is alive, but does not accept connections
+	WarnVersion     = "other-version" // nodes have the state NodeOtherVersion
 	WarnRemoved     = "removed"       // this node was removed from its cluster
 )
 

@@ -69,7 +69,7 @@ func (s *Server) Overview(ctx context.Context, a Asker, all bool) (api.Overview,
 	parts, errs := make([]api.Activity, len(st.Nodes)), make([]error, len(st.Nodes))
 	var wg sync.WaitGroup
 	for i, n := range st.Nodes {
-		if n.Self || n.State == api.NodeAlive || n.State == api.NodeSuspect {
+		if n.Self || n.IsUp() || n.State == api.NodeSuspect {
 			wg.Go(func() { parts[i], errs[i] = s.activityOf(ctx, a, n.Name, all) })
 		}
 	}

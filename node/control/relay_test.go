@@ -3,25 +3,19 @@ package control
 import (
 	"context"
 	"errors"
-	"fmt"
 	"log/slog"
 	"net/http"
-	"net/http/httptest"
 	"os"
-	"strings"
 	"testing"
 
 	"mosix/internal/id"
 	"mosix/node/api"
 )
 
-// Relay lets every node but "down" answer with the data of f. "old" knows no request.
+// Relay lets every node but "down" answer with the data of f.
 func (f *fake) Relay(ctx context.Context, a Asker, node string, req Request) (Reply, error) {
 	if node == "down" {
 		return Reply{}, errors.New("no answer")
-	}
-	if node == "old" {
-		return Reply{Code: http.StatusForbidden, Body: fmt.Appendf(nil, `{"error":"not permitted: the request \"%s\" works only on the node itself"}`, req.Name)}, nil
 	}
 	return NewServer(f, slog.New(slog.DiscardHandler)).Answer(ctx, a, req), nil
 }
@@ -38,17 +32,6 @@ func TestRequestsThatAreNotRelayed(t *testing.T) {
 		reply, _ := f.Relay(t.Context(), Asker{Remote: true}, "n2", Request{Name: name, Body: []byte(`{"valid_seconds":1}`)})
 		if reply.Code != http.StatusForbidden || len(f.askers) > 0 {
 			t.Errorf("%s: %d %s", name, reply.Code, reply.Body)
-		}
-	}
-}
-
-func TestOldAgentIsNamedAsOld(t *testing.T) {
-	s := NewServer(&fake{}, slog.New(slog.DiscardHandler))
-	for name, want := range map[string]string{"gains": "old has an earlier release", "token": "not permitted"} {
-		r := httptest.NewRequestWithContext(context.WithValue(t.Context(), askerKey{}, Asker{}), http.MethodGet, "/v1/nodes/old/"+name, nil)
-		var w replyWriter
-		if s.http.Handler.ServeHTTP(&w, r); w.Code != http.StatusForbidden || !strings.HasPrefix(string(w.Body), `{"error":"`+want) {
-			t.Errorf("%s: %d %s", name, w.Code, w.Body)
 		}
 	}
 }

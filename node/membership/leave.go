@@ -23,7 +23,7 @@ const (
 )
 
 type leaveAnswer struct {
-	Op      string      `json:"op"` // opLeave; an older agent does not send it
+	Op      string      `json:"op"` // opLeave; release 0.5 demands it
 	Removed api.Removed `json:"removed"`
 	Error   string      `json:"error,omitempty"`
 }
@@ -83,11 +83,11 @@ func (k *Clerk) leave(ctx context.Context, force bool) (api.Departure, error) {
 		err := k.agent.Ask(limited, m.Name, Request{Op: opLeave, Force: force}, &got)
 		cancel()
 		switch {
-		case err == nil && got.Op == opLeave && got.Error == "":
+		case err == nil && got.Error == "":
 			return api.Departure{Removed: got.Removed, Told: true}, nil
 		case len(got.Removed.MustJoin) > 0 && !force:
-			return d, fmt.Errorf("it has signed the certificates of %q, which are off or have an earlier release. "+
-				"Start or update them. With --force it leaves, and they must join again", got.Removed.MustJoin)
+			return d, fmt.Errorf("it has signed the certificates of %q, which are off. "+
+				"Start them. With --force it leaves, and they must join again", got.Removed.MustJoin)
 		}
 		k.log.Warn("another node has not removed this one", "node", m.Name, "err", err, "answer", got.Error)
 	}

@@ -61,7 +61,7 @@ func (k *Clerk) learnMachines(ctx context.Context) bool {
 	}
 	ctx, cancel := context.WithTimeout(ctx, time.Minute)
 	defer cancel()
-	var l admission.List // the answer of an older agent leaves it empty
+	var l admission.List
 	if err := k.agent.Ask(ctx, others[rand.IntN(len(others))].Name, Request{Op: opRoster}, &l); err != nil {
 		k.log.Debug("cannot ask another node for the admitted machines; trying again later", "err", err)
 		return false

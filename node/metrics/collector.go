@@ -114,7 +114,7 @@ func (c *nodeCollector) Collect(ch chan<- prometheus.Metric) {
 	put(descLinkUse, calls, string(budget.ByCalls))
 	// Export every state, even with 0 members, so that an alert rule on "dead" need not handle a
 	// missing series.
-	for _, state := range []string{api.NodeAlive, api.NodeSuspect, api.NodeDead, api.NodeLeft, api.NodeExpired, api.NodeRemoved} {
+	for _, state := range []string{api.NodeAlive, api.NodeSuspect, api.NodeDead, api.NodeLeft, api.NodeExpired, api.NodeRemoved, api.NodeOtherVersion} {
 		put(descMembers, float64(s.Members[state]), state)
 	}
 	for _, l := range s.Links {

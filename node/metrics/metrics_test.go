@@ -66,6 +66,7 @@ mosix_members{state="alive"} 3
 mosix_members{state="dead"} 1
 mosix_members{state="expired"} 0
 mosix_members{state="left"} 0
+mosix_members{state="other-version"} 0
 mosix_members{state="removed"} 0
 mosix_members{state="suspect"} 0
 # HELP mosix_node_info Always 1: the name of this node, and the version of its agent.

@@ -112,6 +112,7 @@ var floors = map[string]floor{
 	"internal/transport":  {3, world},
 	"cmd/mosixctl/doctor": {5, world},
 	"internal/sharers":    {3, world},
+	"internal/leftover":   {3, world},
 	"internal/probe":      {3, world},
 	"internal/tracer":     {3, world},
 	"internal/unit":       {3, world},

@@ -1,7 +1,6 @@
 package usage
 
 import (
-	"flag"
 	"fmt"
 	"os/exec"
 	"regexp"
@@ -12,8 +11,6 @@ import (
 	"mosix/test/cluster"
 	"mosix/test/soak"
 )
-
-var upgradeFrom = flag.String("upgrade-from", "0235e809", "commit whose package TestUnattended installs first")
 
 // boot starts Debian with systemd as a container in the network of a node. $1 is the public key for
 // root, and $2 a control group. The container gets no seccomp filter, as on a real machine.
@@ -35,14 +32,14 @@ for my $i (1 .. $most || 1e9) {
 }`
 
 // TestUnattended runs the script of docs/install.md against three Debian machines with systemd and
-// sshd. It installs an earlier release, and upgrades it while each machine has a guest.
+// sshd. It installs the last release, and upgrades it while each machine has a guest.
 func TestUnattended(t *testing.T) {
 	soak.Only(t, "packages")
 	cluster.Need(t)
 	need(t, "git", "make", "mmdebstrap", "systemd-nspawn", "ssh")
 	dir := buildDownloads(t)
-	build := exec.Command("bash", "-ec", `test/vm/mkdebian bin/debian.tar; cp bin/debian.tar "$0"
-		git clone -q --shared . "$1"; cd "$1"; git checkout -q "$2"; make package PACKAGES_DIR="$0" VERSION=0`, dir, t.TempDir(), *upgradeFrom)
+	addReleasedPackages(t, dir)
+	build := exec.Command("bash", "-ec", `test/vm/mkdebian bin/debian.tar; cp bin/debian.tar "$0"`, dir)
 	build.Dir = source(t, ".")
 	if out, err := build.CombinedOutput(); err != nil {
 		t.Fatalf("%v\n%s", err, out)

@@ -45,7 +45,7 @@ func (a *app) addVersions(ctx context.Context, st api.Status) {
 		return h.Version
 	})
 	for i, n := range st.Nodes {
-		if n.Self || n.State == api.NodeAlive { // a machine that is off may have the same name
+		if n.Self || n.IsUp() { // a machine that is off may have the same name
 			st.Nodes[i].Version = versions[n.Name]
 		}
 	}
@@ -79,7 +79,7 @@ func (a *app) printAdmitted(st api.Status) error {
 		if n.CertificateEndUnixMS != 0 {
 			end = time.UnixMilli(n.CertificateEndUnixMS).Format(time.DateOnly)
 		}
-		if n.State == api.NodeAlive {
+		if n.IsUp() {
 			seen = "now"
 		} else if n.LastSeenUnixMS != 0 {
 			seen = time.UnixMilli(n.LastSeenUnixMS).Format("2006-01-02 15:04")
@@ -112,7 +112,7 @@ func (a *app) printRecertified(r api.Removed) {
 		fmt.Fprintf(a.Out, "It had signed the certificates of these nodes, which got new ones: %s.\n", nodeNames(r.Recertified))
 	}
 	if len(r.MustJoin) > 0 {
-		fmt.Fprintf(a.Out, "These nodes are off or have an earlier release, and have lost the certificates that it had signed: %s.\n"+
+		fmt.Fprintf(a.Out, "These nodes are off, and have lost the certificates that it had signed: %s.\n"+
 			"Run on each of them: sudo mosixctl cluster join --replace\n", nodeNames(r.MustJoin))
 	}
 }

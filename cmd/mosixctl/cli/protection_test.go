@@ -35,9 +35,6 @@ func TestProtectionIsShown(t *testing.T) {
 		{func(a *app) error {
 			return a.printMoves(api.Moves{Moves: []api.Move{{Cause: api.CauseTakeover, Result: api.ResultMoved, RepeatedSeconds: 4.2}}})
 		}, "repeats 4.2s of work", "failed"},
-		{func(a *app) error {
-			return a.printStatus(api.Status{Nodes: []api.Node{{Name: "n1"}, {Name: "n2", CannotProtect: true}}})
-		}, "Cannot protect guests: n2.", "n1,"},
 	} {
 		var out strings.Builder
 		if err := tc.print(&app{&console.App{Out: &out}}); err != nil || !strings.Contains(out.String(), tc.want) || strings.Contains(out.String(), tc.not) {

@@ -47,7 +47,7 @@ func orAtHome[T any](a *app, home id.Node, send func(c *control.Client, home id.
 }
 
 // homeClient returns a client for the home of a process. If the home is the local node, the client
-// does not use the relay, because an agent of an earlier release may lack it.
+// does not use the relay.
 func (a *app) homeClient(ctx context.Context, home id.Node) (*control.Client, error) {
 	if home == "" {
 		return a.Client(), nil
@@ -75,7 +75,7 @@ func missingError(missing []api.Missing) error {
 
 func liveNodes(st api.Status) (names []id.Node) {
 	for _, n := range st.Nodes {
-		if n.Self || n.State == api.NodeAlive {
+		if n.Self || n.IsUp() {
 			names = append(names, n.Name)
 		}
 	}

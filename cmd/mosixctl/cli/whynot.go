@@ -49,6 +49,11 @@ func (a *app) printWhyNot(w api.WhyNot) error {
 	for _, name := range slices.Sorted(maps.Keys(w.Closed)) {
 		fmt.Fprintf(&b, "closed     %s\n", sayRecess(name, w.Closed[name]))
 	}
+	for _, r := range w.Elsewhere {
+		if r.What == api.NodeOtherVersion {
+			fmt.Fprintf(&b, "version    %s\n", console.Printable(r.Why))
+		}
+	}
 	if w.Protection != "" {
 		fmt.Fprintf(&b, "protection %s\n", console.Printable(w.Protection))
 	}

@@ -105,7 +105,7 @@ func (fs *findings) warnings(f Facts) {
 		switch w.What {
 		case api.WarnRules:
 			topic, command = Departures, "sudo mosixd --check"
-		case api.WarnCertificate, api.WarnNotAdmitted:
+		case api.WarnCertificate, api.WarnNotAdmitted, api.WarnVersion:
 			command = "mosixctl cluster nodes"
 		case api.WarnLost: // it is over, so nothing is left to repair
 			fs.remark(Departures, w.What, "mosixctl events --since 24h", "%s", w.Text)

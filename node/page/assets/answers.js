@@ -7,7 +7,7 @@ const MOST_ROWS = 100; // in the list of jobs
 const MOST_CHIPS = 40; // on the card of a node
 const MOST_CARDS = 16; // with more nodes, no card has room for chips
 const RANK = { bad: 2, warn: 1, good: 0, "": 0 };
-const NODE_HEALTH = { alive: "good", suspect: "warn", dead: "bad", expired: "bad" };
+const NODE_HEALTH = { alive: "good", suspect: "warn", "other-version": "warn", dead: "bad", expired: "bad" };
 const CAUSES = {
   balancer: ["balancer", "The balancer expected it to finish sooner there."],
   command: ["by command", "A command asked for it."],
@@ -93,11 +93,11 @@ const runningFirst = (a, b) => (b.state === "running") - (a.state === "running")
 function nodeOf(n, trend, gains, problems, jobs) {
   const alive = n.state === "alive";
   const cpus = trend?.cpus || n.cpus;
-  // Gossip knows the loads of only some nodes of a large cluster. It serves for agents that send no trend.
+  // Gossip knows the loads of only some nodes of a large cluster. It serves for nodes whose trend is missing.
   const busy = trend?.busy_percent.at(-1) ?? (alive && n.mem_total_bytes ? Math.round(100 * n.load * n.speed) : null);
-  const wishes = [n.self && "this node", n.blocked && "blocked", n.owner_present && "owner present", n.paused && "paused", n.off_hours && "off hours", n.on_battery && "on battery", n.asleep && "asleep", n.stay && "keeps its jobs", n.cannot_protect && "cannot protect"];
+  const wishes = [n.self && "this node", n.blocked && "blocked", n.owner_present && "owner present", n.paused && "paused", n.off_hours && "off hours", n.on_battery && "on battery", n.asleep && "asleep", n.stay && "keeps its jobs"];
   const word = !alive ? n.state : n.unreachable ? "unreachable" : problems.length ? "warning" : "healthy";
-  const down = !alive && !n.mem_total_bytes && `${n.state} for ${duration(n.age_seconds)}`; // otherwise the age is that of its load
+  const down = !alive && n.state !== "other-version" && !n.mem_total_bytes && `${n.state} for ${duration(n.age_seconds)}`; // otherwise the age is that of its load
   const today = gains && [gains.today.borrowed_cpu_seconds && saving(gains.today.saved_seconds), gains.today.lent_cpu_seconds && `lent ${duration(gains.today.lent_cpu_seconds)} of CPU`].filter(Boolean).join(", ");
   const note = wishes.filter(Boolean).join(", ");
   const machine = [cpus && count(+cpus.toFixed(2), "CPU"), n.mem_total_bytes && `${size(n.mem_free_bytes)} free`].filter(Boolean).join(" · ");
