@@ -163,7 +163,7 @@ func (p Default) returnOf(v View, c Candidate, now time.Duration) (m Move, ok bo
 }
 
 // asksHome returns the nodes to ask before the guest c moves, and whether c must still wait after a refusal.
-// A closed home refuses every offer, and so does a full home of an earlier release. So c moves without asking
+// A closed home refuses every offer. So c moves without asking
 // if its home is closed, or has refused three times.
 func (p Default) asksHome(v View, c Candidate, home Node, now time.Duration) (ask []NodeID, waits bool) {
 	const mostRefusals = 3

@@ -27,7 +27,7 @@ type Entry struct {
 
 	Age time.Duration // time since the node measured its load; rounded up to 10 ms in messages
 
-	Cores Cores // zero if the node's processors are equal, or if an older agent has passed the entry on
+	Cores Cores // zero if the node's processors are equal
 }
 
 // Cores counts the processors of a node that are not fast cores.

@@ -19,7 +19,7 @@ func TestServedBirths(t *testing.T) {
 		{"Go's thread", cloneVM | cloneFS | cloneFiles | cloneSighand | cloneSysvsem | cloneThread, true},
 		{"fork of glibc", cloneChildClrTID | cloneChildSetTID | sigchld, false},
 		{"posix_spawn", cloneVM | cloneVfork | sigchld, false},
-		{"a sibling", pthread | cloneParent, false},
+		{"a sibling", pthread | 0x8000, false},
 		{"a process in the same memory", cloneVM | sigchld, false},
 		{"vfork with memory of its own", cloneVfork | sigchld, false},
 		{"a thread with files of its own", pthread &^ cloneFiles, false},

@@ -25,8 +25,7 @@ const (
 // ErrMalformed is a decoder's error for invalid bytes.
 var ErrMalformed = errors.New("homeproxy: malformed call on the wire")
 
-// Flags of a request and of a result. Earlier releases use 32, 512 and 2048 in a request, and
-// 1 << 16 in a result.
+// Flags of a request and of a result.
 const (
 	requestMore    = 1
 	requestHeard   = 2 // Request.Heard follows the blobs

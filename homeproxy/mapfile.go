@@ -25,8 +25,7 @@ type Mapped struct {
 	Stable           bool      // the timestamps are old enough for any further change to alter them
 }
 
-// Sums lets a host find the mapped part of a library in its own files or in its cache. Agents of
-// earlier releases neither send nor read it.
+// Sums lets a host find the mapped part of a library in its own files or in its cache.
 type Sums struct {
 	Path string // empty unless the file is a public file of the system
 	// Pieces has the checksums of package samefile. The first piece begins at the offset of the

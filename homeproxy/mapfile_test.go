@@ -11,11 +11,11 @@ var (
 	someSums   = Sums{Path: "/usr/lib/libm.so", Pieces: [][sumSize]byte{{1}, {15: 2}}}
 )
 
-// TestParseMapped: an older home ends before the checksums. Any other short blob is invalid.
+// TestParseMapped: a file without checksums has a shorter blob. Any other short blob is invalid.
 func TestParseMapped(t *testing.T) {
-	whole, older := someMapped.Blob(9, someSums).Data, len(someMapped.Blob(9, Sums{}).Data)
+	whole, bare := someMapped.Blob(9, someSums).Data, len(someMapped.Blob(9, Sums{}).Data)
 	for n := range len(whole) + 1 {
-		want, valid := map[int]Sums{older: {}, len(whole): someSums}[n]
+		want, valid := map[int]Sums{bare: {}, len(whole): someSums}[n]
 		m, at, sums, ok := ParseMapped([]Blob{{Addr: 9, Data: whole[:n]}})
 		if ok != valid || ok && (m != someMapped || at != 9 || !reflect.DeepEqual(sums, want)) {
 			t.Errorf("%d of %d bytes: %+v at %v, %+v, %v", n, len(whole), m, at, sums, ok)

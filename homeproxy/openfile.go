@@ -82,11 +82,10 @@ func openFlags(nr uint32, args [6]uint64) uint64 {
 // Reads reports whether a call is read or pread64.
 func Reads(nr uint32) bool { return nr == nrRead || nr == nrPread }
 
-// MayOwe reports whether Request.Owed can be set for a call. Only agents of earlier releases owe
-// sendto and close.
+// MayOwe reports whether Request.Owed can be set for a call.
 func MayOwe(nr uint32) bool {
-	const munmap, pwrite, sendto = 11, 18, 44
-	return nr == nrWrite || nr == pwrite || nr == nrLseek || nr == munmap || nr == sendto || nr == nrClose
+	const munmap, pwrite = 11, 18
+	return nr == nrWrite || nr == pwrite || nr == nrLseek || nr == munmap
 }
 
 // AsksTerminal reports whether a call is the TCGETS or TCGETS2 ioctl, which isatty uses. For a

@@ -23,7 +23,7 @@ func TestConfigurationHasOnlyChangedKeys(t *testing.T) {
 	text := string(must(os.ReadFile(path)))
 	for _, key := range []string{"protect", "copy_every", "max_freeze", "leave_parents"} {
 		if strings.Contains(text, key) {
-			t.Errorf("an older agent would refuse %s in\n%s", key, text)
+			t.Errorf("an agent of another release could refuse %s in\n%s", key, text)
 		}
 	}
 }

@@ -161,8 +161,8 @@ func (t *Talk) excuse(added Traffic, waited, span time.Duration) time.Duration {
 	return part
 }
 
-// Share returns how long a guest waits for home over l, in seconds per second of CPU time. An older
-// home does not say how long it works on a call, so the price of the traffic is the lower limit.
+// Share returns how long a guest waits for home over l, in seconds per second of CPU time.
+// The price of the traffic is the lower limit.
 func (t *Talk) Share(l balancer.Link) float64 { return max(t.waits/max(t.used, 1e-3), l.Wait(t.Sends)) }
 
 // Describe adds the traffic of a process at home to c: it bars the nodes of v behind links that are

@@ -19,7 +19,7 @@ type Capacity struct {
 	Cores Cores
 }
 
-// Cores says how many of a node's processors are not fast cores. Loads count them like fast ones, as older agents do.
+// Cores says how many of a node's processors are not fast cores. Loads count them like fast ones.
 type Cores struct {
 	Slow, Pace float64 // slow cores, and their speed relative to a fast one
 	Siblings   float64 // further hardware threads of cores

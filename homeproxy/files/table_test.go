@@ -81,7 +81,7 @@ func TestWhatEndsKnowledge(t *testing.T) {
 			"a cached name":       func(s *script) { s.answers(sysAccess, path) },
 			"time":                func(s *script) { s.now += 2 * second },
 			"a lost connection":   func(s *script) { s.Connect(false) },
-			"an older home":       func(s *script) { s.Connect(false); s.UseCache(s.p); k.learn(s) },
+			"no connection":       func(s *script) { s.Connect(false); s.UseCache(s.p); k.learn(s) },
 			"shared memory":       func(s *script) { s.Forget(); s.p.shares = true; k.learn(s) },
 			"a close in flight":   func(s *script) { s.Forget(); s.p.inFlight = closing; k.learn(s) },
 			"a call sent to home": func(s *script) { s.Sent(thread+1, &homeproxy.Request{Nr: getppid}, s.now) },
@@ -152,7 +152,7 @@ func TestOpenForWriting(t *testing.T) {
 	if s.home(homeproxy.Result{Ret: 1}, abi.SysWrite, writing, buffer, 1); s.answers(sysFstat, writing, buffer) {
 		t.Error("the attributes outlive a write")
 	}
-	s.home(homeproxy.Result{Ret: writing}, sysOpen, path, writeOnly) // an older home describes nothing
+	s.home(homeproxy.Result{Ret: writing}, sysOpen, path, writeOnly) // without a description
 	for range 2 {
 		s.home(homeproxy.Result{Ret: 1, Room: 100}, abi.SysWrite, writing, buffer, 1)
 	}

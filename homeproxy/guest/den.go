@@ -21,8 +21,7 @@ import (
 )
 
 // Den holds the state that the guests of one arrival share: the keeper with its namespaces, the
-// user and group IDs, and the cgroups. Its guests are one process, or one family. Under an agent of release
-// 0235e809 they may have forked further guests.
+// user and group IDs, and the cgroups. Its guests are one process, or one family.
 type Den struct {
 	Keeper   *region.Region
 	KeeperID int

@@ -46,7 +46,7 @@ func (g *Guest) permitResultLocked(c *call, ret int64) step {
 	switch {
 	case abi.IsRestart(ret):
 		return hostend.Repeat
-	case ret != -int64(kern.EFAULT): // also from an older agent
+	case ret != -int64(kern.EFAULT):
 		return hostend.ComeHome(homeproxy.Lookup(c.Nr).Name)
 	case g.permits == nil:
 		g.permits = map[id.HomePID]time.Time{}

@@ -26,7 +26,7 @@ import (
 const CodecVersion = 7
 
 // cpusMark begins a supplement to the image, with Thread.CPUs of each thread. It is there only if a
-// thread has a mask. Older agents ignore it, so it needs no new version.
+// thread has a mask. So images without it still decode.
 const cpusMark = "CPUS"
 
 // boxMark begins a further supplement, with Family.Nested and Family.Filters. No agent that would ignore
@@ -165,8 +165,7 @@ func (u Usage) Encode() []byte {
 	return w.B
 }
 
-// DecodeUsage parses the output of Usage.Encode. It returns the zero Usage if b is too short, as it
-// is when an older agent has written it.
+// DecodeUsage parses the output of Usage.Encode. It returns the zero Usage if b is too short.
 func DecodeUsage(b []byte) (u Usage) {
 	r := pack.NewReader(b)
 	getWords(r, &u)

@@ -149,7 +149,7 @@ func TestRoundTrip(t *testing.T) {
 	})
 }
 
-// TestAffinityIsASupplement: the masks follow the image that older agents read.
+// TestAffinityIsASupplement: the masks follow the image, so stored images without them still decode.
 func TestAffinityIsASupplement(t *testing.T) {
 	f := family(rand.New(rand.NewPCG(3, 0)))
 	plain := f.Encode()

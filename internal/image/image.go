@@ -224,7 +224,7 @@ type Thread struct {
 	RseqSize  uint32
 	RseqSig   uint32
 	Until     int64         // deadline of the interrupted call, by home's CLOCK_MONOTONIC, ns; 0: none
-	Begun     uint64        // bytes that the interrupted transfer has moved; only older agents set it
+	Begun     uint64        // bytes that the interrupted transfer has moved; only old checkpoints have it
 	Slack     uint64        // timer slack (PR_SET_TIMERSLACK), ns; 0: not known
 	CPUs      []byte        // affinity mask, as for sched_setaffinity; nil: all processors of home
 	Pending   []abi.Siginfo // signals that the freeze has dequeued, to be queued again

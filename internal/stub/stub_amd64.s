@@ -409,9 +409,6 @@ real:
 	MOVQ AX, R9
 	ANDQ $~0xFFFFF, R9
 	LEAL 1(DI), DI            // CLOCK_MONOTONIC or CLOCK_MONOTONIC_COARSE
-	// This nop keeps later code at its old offsets. A new agent uses the offsets of its own code
-	// for the regions of older agents, too.
-	BYTE $0x66; BYTE $0x90
 	MOVL $SYS_clock_gettime, AX
 	SYSCALL
 	TESTQ AX, AX

@@ -52,7 +52,7 @@ const detourRIP, detourDone, detourPoll, detourEnds, detourTime, detourSteps, de
 type detourAt struct {
 	poll, single, sysV uint64
 	steps              [2]uint64
-	older              int // length of the code that agents without sysV write
+	older              int // length of the code without sysV, which old checkpoints and running programs have
 }
 
 var detourCode, afterCall = assembleDetour()

@@ -55,9 +55,8 @@ func (f *File) Fingerprint(file io.ReaderAt) string {
 
 // Seal completes a job that the agent has just described: it takes the fingerprints of its files. It also
 // writes the file systems of its output to the disk, because a restarted job does not write that again.
-// rehomed says that an earlier release may restart the job, which ignores copies. This release
-// ignores the copies in a Scratch that still exists.
-func (j *Job) Seal(rehomed bool) error {
+// A restart ignores the copies in a Scratch that still exists.
+func (j *Job) Seal() error {
 	synced := map[uint64]bool{}
 	sync := func(path Text) error {
 		f, st, err := OpenExisting(string(path))
@@ -74,7 +73,7 @@ func (j *Job) Seal(rehomed bool) error {
 	var outputs []Text
 	for i := range j.Files {
 		if f := &j.Files[i]; f.Kind == Regular {
-			if rehomed || !j.HasCopy(f.Path) || j.ScratchOf(f.Path) != nil && !slices.Contains(j.Rewritten(false), f.Path) {
+			if !j.HasCopy(f.Path) || j.ScratchOf(f.Path) != nil && !slices.Contains(j.Rewritten(false), f.Path) {
 				if err := f.seal(); err != nil {
 					return err
 				}

@@ -26,7 +26,7 @@ func TestTooMuchOfIt(t *testing.T) {
 		{"20,000 areas", 1, 20000, nil, ""},
 		{"as many areas as there may be", 1, most, nil, TooManyAreas},
 		{"more than the target allows", 1, 2000, &Target{Name: "n2", MaxMaps: 2000}, TooManyAreas},
-		{"an older agent does not say", 1, 2000, &Target{Name: "n2"}, ""},
+		{"the target does not say", 1, 2000, &Target{Name: "n2"}, ""},
 	} {
 		f := recorded(t, 4711, false)
 		// The limit depends on the size of the registers. These end where those of AVX-512 do.

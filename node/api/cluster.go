@@ -7,7 +7,7 @@ import "mosix/internal/id"
 type Admission struct {
 	LastSeenUnixMS int64 `json:"last_seen_unix_ms,omitempty"` // when it was last alive, or was admitted
 	// AdmitsWith is WithAuthority, WithWarrant or WithShortWarrant. It is empty if the node cannot
-	// admit machines, or if its agent is too old to say how.
+	// admit machines, or if an old roster does not say how.
 	AdmitsWith string `json:"admits_with,omitempty"`
 }
 
@@ -25,7 +25,7 @@ type TokenRequest struct {
 type Token struct {
 	Token         string `json:"token"`
 	ExpiresUnixMS int64  `json:"expires_unix_ms"`
-	ID            string `json:"id,omitempty"` // as in ListedToken; an older agent does not send it
+	ID            string `json:"id,omitempty"` // as in ListedToken
 }
 
 // Tokens answers GET /v1/tokens: the valid tokens that this node has made, the oldest first. Only root

@@ -13,7 +13,7 @@ type History struct {
 	Home    id.Node    `json:"home"`
 	User    string     `json:"user"`
 	Command string     `json:"command"`
-	Name    string     `json:"name,omitempty"`   // the kernel's name of the program; an older agent has kept none
+	Name    string     `json:"name,omitempty"`   // the kernel's name of the program; old records have none
 	Hidden  bool       `json:"hidden,omitempty"` // it belongs to another user: see Hide
 	Where   id.Node    `json:"where"`            // where it runs, or has ended
 	Moves   int        `json:"moves"`
@@ -42,7 +42,7 @@ type End struct {
 	Saved      *Saved `json:"saved,omitempty"` // it was killed after a checkpoint
 }
 
-// Saved says where the checkpoint of a job went. Both fields are empty if its mosixctl was older.
+// Saved says where the checkpoint of a job went. Both fields are empty in old records.
 type Saved struct {
 	Dir  string `json:"dir,omitempty"`  // an absolute path
 	Node string `json:"node,omitempty"` // the target of mosixctl rehome

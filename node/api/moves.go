@@ -49,14 +49,14 @@ type Move struct {
 	Refusals    image.Refusals `json:"refusals"`
 	Error       string         `json:"error,omitempty"`
 	EndedUnixMS int64          `json:"ended_unix_ms"`
-	// Name is the name of the program. Only its user and root get it, and an older agent sends none.
+	// Name is the name of the program. Only its user and root get it.
 	Name string `json:"name,omitempty"`
 	// Call is the system call that caused a move with CauseComeHome, or a phrase for another event.
 	Call string `json:"call,omitempty"`
 	// RepeatedSeconds is the work since the last copy, which the process does again after a takeover.
 	RepeatedSeconds float64 `json:"repeated_seconds,omitempty"`
 	// SavedSeconds is set for a move to a host. It is the Gain.SavedSeconds of the stay there, and
-	// changes until the process leaves. An older agent sends none.
+	// changes until the process leaves.
 	SavedSeconds *float64 `json:"saved_seconds,omitempty"`
 }
 

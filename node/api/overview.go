@@ -6,13 +6,13 @@ import "mosix/internal/id"
 type Activity struct {
 	Processes []Process `json:"processes"`
 	Moves     []Move    `json:"moves"` // oldest first
-	// Gains has the totals of each node. An older agent sends none.
+	// Gains has the totals of each node.
 	Gains []Gains `json:"gains,omitempty"`
-	// Trends has the recent load of each node. An older agent sends none.
+	// Trends has the recent load of each node.
 	Trends []Trend `json:"trends,omitempty"`
-	// Limits has an entry for each home that is at its limit. An older agent sends none.
+	// Limits has an entry for each home that is at its limit.
 	Limits []Limit `json:"limits,omitempty"`
-	// Queues has the queues that the asker may see. An older agent sends none.
+	// Queues has the queues that the asker may see.
 	Queues []Queue `json:"queues,omitempty"`
 }
 
@@ -45,7 +45,7 @@ type Missing struct {
 type Location struct {
 	Where id.Node `json:"where"`
 	Home  id.Node `json:"home"`
-	// Start is the field starttime of /proc/PID/stat. It is 0 for a zombie, and from an older agent.
+	// Start is the field starttime of /proc/PID/stat. It is 0 for a zombie.
 	Start uint64 `json:"start,omitempty"`
 }
 
@@ -68,6 +68,6 @@ type Health struct {
 	LimitsGuests bool `json:"limits_guests,omitempty"`
 	// ProbeError says why the agent cannot connect to the ports of the node named by probe.
 	ProbeError string `json:"probe_error,omitempty"`
-	// Config is nil if the agent is of an earlier release.
+	// Config compares the files with what the agent runs with.
 	Config *ConfigState `json:"config,omitempty"`
 }

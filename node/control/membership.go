@@ -32,7 +32,7 @@ type Membership interface {
 	Empower(ctx context.Context, asker Asker, req api.EmpowerRequest) (api.Empowered, error)
 }
 
-// Admitted asks for all admitted machines. An agent of an earlier release answers as to Status.
+// Admitted asks for all admitted machines.
 func (c *Client) Admitted(ctx context.Context) (api.Status, error) {
 	return ask[api.Status](ctx, c, "/v1/status", url.Values{"admitted": {"1"}}, nil)
 }

@@ -23,7 +23,7 @@ func TestBehind(t *testing.T) {
 	}{
 		{"later", [3]int64{}, after(5), 4 * ms, 0},
 		{"a clock is behind", [3]int64{}, [3]int64{was[0] + 9*ms, was[1] - 3*ms, was[2] + 9*ms}, 0, 3 * time.Millisecond},
-		{"the coarse clock may have been as far, from an older agent", [3]int64{}, after(1), 4 * ms, 3 * time.Millisecond},
+		{"the coarse clock may have been as far", [3]int64{}, after(1), 4 * ms, 3 * time.Millisecond},
 		{"it was as late there", [3]int64{4 * ms, 0, 4 * ms}, after(1), 4 * ms, 0},
 		{"it was less late there", [3]int64{1 * ms, 0, 1 * ms}, after(1), 4 * ms, 2 * time.Millisecond},
 		{"only realtime was not late", [3]int64{4 * ms, 0, 0}, after(1), 4 * ms, 3 * time.Millisecond},

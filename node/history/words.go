@@ -39,7 +39,7 @@ func Cause(m api.Move) string {
 	case api.CauseBalancer:
 		return purpose(m.Reason, m.To == m.Home)
 	case api.CauseComeHome:
-		if m.Call == "" { // the host's agent is older
+		if m.Call == "" { // in an old record
 			return "it needed something that works only at home"
 		}
 		if !strings.Contains(m.Call, " ") {
@@ -62,8 +62,8 @@ func Cause(m api.Move) string {
 	return "of " + m.Cause
 }
 
-// purpose returns why the balancer moves a process. reason is a balancer.Move.Reason; an older host
-// does not tell it when it sends a guest home.
+// purpose returns why the balancer moves a process. reason is a balancer.Move.Reason; old records
+// lack it for a move home.
 func purpose(reason string, homeward bool) string {
 	switch {
 	case strings.HasPrefix(reason, "memory "):

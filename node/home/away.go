@@ -249,7 +249,7 @@ func (a *away) image() *image.Process {
 	return &a.family.Members[0]
 }
 
-// noteTraffic stores the traffic that the host has reported. An older host reports none. Talk is
+// noteTraffic stores the traffic that the host has reported. Talk is
 // clamped, because the balancer uses it and a host may report any value.
 func (a *away) noteTraffic(p wire.TrafficBody) {
 	if p.Price <= 0 {

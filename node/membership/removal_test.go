@@ -15,7 +15,7 @@ func TestWhoMayHaveTheAuthority(t *testing.T) {
 		"an ordinary node":                 {[]peer.Member{{Name: "x"}}, false},
 		"a promoted node":                  {[]peer.Member{{Name: "x", Admits: true, HasWarrant: true}}, false},
 		"a second holder":                  {[]peer.Member{first, {Name: "x", Admits: true, HasAuthority: true}}, true},
-		"an older agent that admits":       {[]peer.Member{{Name: "x", Admits: true}}, true},
+		"an old record of an admitter":     {[]peer.Member{{Name: "x", Admits: true}}, true},
 		"the same, beside the first node":  {[]peer.Member{first, {Name: "x", Admits: true}}, false},
 		"an unseen node":                   {[]peer.Member{{Name: "y", Admits: true, HasWarrant: true}}, true},
 		"an unseen node, beside the first": {[]peer.Member{first}, false},

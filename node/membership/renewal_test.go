@@ -17,6 +17,6 @@ func TestWhichCertificatesAreRenewed(t *testing.T) {
 	}
 	deputy := cert(0, 300, &identity.Warrant{})
 	if replaces(deputy, cert(0, 100, nil)) || !replaces(deputy, cert(0, 40, nil)) || !replaces(cert(0, 365, nil), deputy) {
-		t.Error("a certificate with a warrant must be the last resort: earlier releases cannot read it")
+		t.Error("a certificate with a warrant must be the last resort: it ends with the membership of its signer")
 	}
 }

@@ -146,7 +146,7 @@ func checkSafetyAndLosses(b *browser, s *scene) {
 	o.Processes = []api.Process{
 		{PID: 1, Home: "a", Where: "a"},
 		{PID: 2, Home: "a", Where: "b", Copy: &api.Copy{Exists: true, AgeSeconds: 12}},
-		{PID: 3, Home: "a", Where: "b"}, // its home has an older agent
+		{PID: 3, Home: "a", Where: "b"},
 		{PID: 4, Home: "a", Where: "c", Copy: &api.Copy{Exists: true}},
 		{PID: 5, Home: "a", Where: "b", Copy: &api.Copy{}, SilentSinceUnixMS: 1},
 		{PID: 6, Home: "a", Where: "forgotten", Copy: &api.Copy{}},

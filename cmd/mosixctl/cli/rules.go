@@ -59,7 +59,7 @@ func (a *app) stayCommand(op, short, long string) *cobra.Command {
 }
 
 // offerSelf offers this process and its descendants to the balancer. Commands also run without an
-// agent, or with an older one, so an error is ignored.
+// agent, so an error is ignored.
 func (a *app) offerSelf(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, 2*time.Second)
 	defer cancel()

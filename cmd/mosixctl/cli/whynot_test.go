@@ -7,7 +7,6 @@ import (
 	"mosix/node/api"
 )
 
-// An older agent says "stays" of a process that is moving or away.
 func TestOneVerdict(t *testing.T) {
 	for state, want := range map[string]string{
 		api.ProcessMoving: "policy     it is moving to c now\n",

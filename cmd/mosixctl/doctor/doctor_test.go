@@ -34,7 +34,6 @@ func TestExamine(t *testing.T) {
 		`others-stay false .*`:                                func(_ *Facts, p *Report) { p.Policy = "none" },
 		`kernel true .*pidfd.*mosixctl check`:                 func(f *Facts, _ *Report) { f.Self.Lacks = []string{"pidfd"} },
 		`configuration true .*line 3.*--check.*`:              func(f *Facts, _ *Report) { f.Self.Config.Error = "line 3" },
-		`configuration-unknown false .*`:                      func(f *Facts, _ *Report) { f.Self.Config = nil },
 		`reload false .*move, tags.*agent reload`:             func(f *Facts, _ *Report) { f.Self.Config.Reload = []string{"move", "tags"} },
 		`name true .*\nrestart false .*: name.*agent restart`: func(f *Facts, _ *Report) { f.Self.Config.Restart = []string{"name"} },
 		`policy true .*`:                                      func(f *Facts, _ *Report) { f.Self.Policy = "none" },

@@ -37,7 +37,7 @@ func onlyHere(why string) string { return fmt.Sprint("only this machine counts: 
 
 // whyAtHome returns why the balancer moves no program of the user, or "".
 func whyAtHome(ctx context.Context, agent *control.Client, home api.Node) string {
-	rules, _ := agent.UserRules(ctx, api.RulesRequest{Op: api.OpShow}) // an older agent has no rules of users
+	rules, _ := agent.UserRules(ctx, api.RulesRequest{Op: api.OpShow}) // without an answer, no rule is assumed
 	health, _ := agent.Health(ctx, "")                                 // without an answer, the default policy is assumed
 	switch {
 	case os.Geteuid() == 0:

@@ -313,7 +313,7 @@ func (b *benchPair) compare(ctx context.Context, it *benchItem, round int, withT
 }
 
 // sendAgain moves b.away to the target by way of its home. The program runs at home a moment before the agent
-// has ended that move. An agent of release 0235e809 may have left it on the target.
+// has ended that move.
 func (b *benchPair) sendAgain(ctx context.Context) error {
 	for late := time.Now().Add(10 * time.Second); ; time.Sleep(time.Millisecond) {
 		res, _ := b.send(ctx, b.away, api.ToHome, api.Precopy) // after a failure the next move fails too

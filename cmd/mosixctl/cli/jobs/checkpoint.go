@@ -239,7 +239,7 @@ func (s saving) complete(j *checkpoint.Job, agent *checkpoint.Stream, w *checkpo
 	if err == nil && s.with != "" {
 		err = j.AddFolder(string(s.with), w.Take)
 	}
-	if err == nil && (j.Held || !s.hold && !s.stop) { // an agent of an earlier release holds no job
+	if err == nil {
 		err = finder.AddTo(j, w.Take)
 		if err == nil && s.workdir != nil {
 			err = j.AddWorkdir(s.workdir)
@@ -250,7 +250,7 @@ func (s saving) complete(j *checkpoint.Job, agent *checkpoint.Stream, w *checkpo
 		j.FrozenMS = max(j.FrozenMS+time.Since(began).Seconds()*1000, float64(time.Now().UnixMilli()-j.SavedUnixMS))
 	}
 	if err == nil {
-		err = j.Seal(false)
+		err = j.Seal()
 	}
 	if err == nil {
 		err = j.AddSpares(w.Take)

@@ -126,11 +126,11 @@ func offer(agent, receiver *checkpoint.Stream, finder *checkpoint.Finder, giveUp
 	if err == nil {
 		err = job.AddCopies(true, take)
 	}
-	if err == nil && job.Held {
+	if err == nil {
 		err = finder.AddTo(job, take)
 	}
 	if err == nil {
-		err = job.Seal(true)
+		err = job.Seal()
 	}
 	if err == nil {
 		job.Watched, err = watchedDirectories()

@@ -174,5 +174,5 @@ func (a app) remove(r record.Record) (record.State, error) {
 func (a app) report(q api.Queue) {
 	ctx, cancel := context.WithTimeout(context.Background(), time.Second)
 	defer cancel()
-	_ = a.Client().ReportQueue(ctx, q) // a queue also works without an agent, or with an older one
+	_ = a.Client().ReportQueue(ctx, q) // a queue also works without an agent
 }
