@@ -44,7 +44,7 @@ func (pm *permits) orders(p id.Process, way leave.Way) leave.Facts {
 	lock, called := pm.locks.Of(p), time.Until(s.LockedUntil)
 	stay, halting := pm.presence.keepsProcesses()
 	return leave.Facts{Way: way, PID: p.PID, Locked: lock.Locked(), LockedBy: lock.LockedBy.PID, ByRun: lock.Run,
-		Called: called > 0, CalledFor: called, Stay: stay, Halting: halting}
+		Called: called > 0, CalledFor: called, Watched: pm.home.IsWatched(p), Stay: stay, Halting: halting}
 }
 
 // mayLeave judges a move of a process of this home, whose rules are r. v is nil for a move that was
@@ -173,6 +173,18 @@ func (pm *permits) watchLocks() {
 		}
 		failed = err != nil
 	}
+}
+
+// followReaders lets home notice the watchdogs of the processes that could leave soon.
+func (b *balance) followReaders() {
+	b.mu.Lock()
+	sampled := slices.Concat(b.snap.Processes, b.snap.Young)
+	b.mu.Unlock()
+	var busy []id.Process
+	for _, x := range b.natives(sampled) {
+		busy = append(busy, b.processOf(x))
+	}
+	b.home.FollowReaders(busy)
 }
 
 // gather returns the facts about a process.

@@ -154,6 +154,7 @@ func Run(ctx context.Context, conf config.Config, source Source, log *slog.Logge
 	n.spawn(n.permits.watchLocks)
 	n.spawn(n.indices.watchIndices)
 	n.spawn(n.home.WatchHosts)
+	n.spawn(n.home.NoticeWatchdogs)
 	n.spawn(n.clerk.Run)
 	n.spawn(n.cluster.watchReach)
 	n.spawn(n.denNames.sweepUserNames)
@@ -302,6 +303,7 @@ func (n *Node) run() {
 			return
 		}
 		n.balance.sample()
+		n.balance.followReaders()
 		used, _ := kern.UsedTime(os.Getpid()) // fails only for a process that has ended
 		own.follow()
 		n.home.ClosePeriod(used, own.usable())

@@ -30,6 +30,7 @@ type Facts struct {
 	Way     Way
 	Locked  bool // by mosixctl lock or run --stay
 	Called  bool // it came home for a system call a moment ago
+	Watched bool // see package watchdog
 	Stay    bool // mosixctl stay is in force for the whole node
 	Halting bool // the machine is about to sleep or shut down
 	Admin   Admin
@@ -79,6 +80,7 @@ type Kind int
 const (
 	Locked Kind = iota
 	Called
+	Watched
 	Stay
 	Halting
 	AdminUnreadable
@@ -115,6 +117,10 @@ func MayLeave(f Facts) (v Verdict) {
 	if f.Called && f.Way == Out {
 		v = append(v, Reason{Called, "it came home for a system call, and the balancer leaves it here for a while",
 			image.Refusal{What: "came-home", Why: fmt.Sprintf("It came home for a system call, and stays for another %.0f s.", f.CalledFor.Seconds())}})
+	}
+	if f.Watched {
+		v = append(v, Reason{Watched, "another process polls its CPU time or memory in /proc", image.Refusal{What: "watched",
+			Why: "Another process polls its CPU time or memory in /proc, where they advance only while it is at home."}})
 	}
 	const allStay = "the processes of this node stay at home (mosixctl stay)"
 	if f.Stay && f.Way != Onward {
@@ -207,5 +213,5 @@ func (v Verdict) Beyond(overruled Verdict) Verdict {
 
 // ByLockOrRule reports whether a lock, a rule or its user keeps the process.
 func (v Verdict) ByLockOrRule() bool {
-	return !v.Beyond(Verdict{{Kind: Called}, {Kind: Stay}, {Kind: Halting}}).Yes()
+	return !v.Beyond(Verdict{{Kind: Called}, {Kind: Watched}, {Kind: Stay}, {Kind: Halting}}).Yes()
 }

@@ -22,6 +22,8 @@ var causes = []struct {
 	Locked: {func(f *Facts) { f.Locked = true }, every, "it is locked (mosixctl lock)", "locked", "It is locked; mosixctl unlock 0 ends that."},
 	Called: {func(f *Facts) { f.Called, f.CalledFor = true, 4*time.Second }, []Way{Out},
 		"it came home for a system call, and the balancer leaves it here for a while", "came-home", "It came home for a system call, and stays for another 4 s."},
+	Watched: {func(f *Facts) { f.Watched = true }, toHost, "another process polls its CPU time or memory in /proc",
+		"watched", "Another process polls its CPU time or memory in /proc, where they advance only while it is at home."},
 	Stay: {func(f *Facts) { f.Stay = true }, fromHome,
 		"the processes of this node stay at home (mosixctl stay)", "stay", "This node's processes stay here; mosixctl nostay ends that."},
 	Halting: {func(f *Facts) { f.Halting = true }, toHost,

@@ -30,7 +30,7 @@ func TestParseStat(t *testing.T) {
 			}},
 		{"hostile name", "77 (a) R 1 (\n) 3) Z 10 20 30 34817 -1 4194304 1 2 3 4 5 6 -7 -8 -51 0 9 0 4711 8 9 10 11 12 13 14 15 0 0 0 0 0 0 0 17 3 50 1 2 3 4 5 6 7 8 9 10 11 256\n",
 			func(t *testing.T, s Stat) {
-				want := Stat{PID: 77, Comm: "a) R 1 (\n) 3", State: 'Z', PPID: 10, Group: 20, Session: 30, TTY: 34817, Flags: 4194304, Foreground: -1, MinFlt: 1, MajFlt: 3, UTime: 5, STime: 6,
+				want := Stat{PID: 77, Comm: "a) R 1 (\n) 3", State: 'Z', PPID: 10, Group: 20, Session: 30, TTY: 34817, Flags: 4194304, Foreground: -1, MinFlt: 1, ChildMinFlt: 2, MajFlt: 3, UTime: 5, STime: 6,
 					Threads: 9, Start: 4711, RSSPages: 9, StartCode: 11, EndCode: 12, StartStack: 13, Processor: 3, Policy: SchedFIFO,
 					StartData: 5, EndData: 6, StartBrk: 7, ArgStart: 8, ArgEnd: 9, EnvStart: 10, EnvEnd: 11, ExitStatus: 256}
 				if s != want || s.TTYMajor() != 136 || s.TTYMinor() != 1 || s.CPU() != 110*time.Millisecond {

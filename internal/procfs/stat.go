@@ -47,6 +47,7 @@ type Stat struct {
 	Foreground int // the process group in the foreground of that terminal
 
 	MinFlt, MajFlt uint64
+	ChildMinFlt    uint64 // of the children that it has waited for
 	UTime, STime   uint64 // CPU time in ticks: of the process, or of one thread for TaskStat
 	Threads        int
 	Start          uint64 // start time in ticks after boot; with PID it identifies a process
@@ -102,7 +103,7 @@ func ParseStat(b []byte) (Stat, error) {
 	st.Foreground = int(s.int())
 	st.Flags = uint32(s.uint())
 	st.MinFlt = s.uint()
-	s.skip(1) // cminflt
+	st.ChildMinFlt = s.uint()
 	st.MajFlt = s.uint()
 	s.skip(1) // cmajflt
 	st.UTime, st.STime = s.uint(), s.uint()

@@ -21,6 +21,7 @@ const (
 	CauseBattery  = "battery"  // the host runs on battery
 	CauseHours    = "hours"    // the guest_hours of the host have ended
 	CauseUser     = "user"     // the user has chosen to keep the process at home
+	CauseWatched  = "watched"  // another process polls its CPU time or memory in /proc
 	// CauseTakeover says that the host was lost, and the process continued at home from its copy.
 	CauseTakeover = "takeover"
 )

@@ -54,6 +54,8 @@ func Cause(m api.Move) string {
 		return "a machine went to sleep"
 	case api.CauseUser:
 		return "its user keeps it at home"
+	case api.CauseWatched:
+		return "another process polls its CPU time or memory in /proc"
 	case api.CauseHours:
 		return fmt.Sprintf("%s takes no guests at this hour", m.From)
 	case api.CauseBattery:

@@ -48,6 +48,7 @@ import (
 	"mosix/node/control"
 	"mosix/node/ferry"
 	"mosix/node/metrics"
+	"mosix/node/watchdogs"
 )
 
 // Options are the settings and callbacks that a Home needs from the rest of the agent.
@@ -91,6 +92,7 @@ type Home struct {
 	Options
 	kin       kin
 	book      book
+	watchdogs watchdogs.Table
 	protected atomic.Int32 // number of processes with a copy, at the last look
 	onDisk    atomic.Bool  // one of them is on disk
 	spilling  atomic.Bool  // spillLargest runs

@@ -45,6 +45,7 @@ func (a *away) observe(o *observed) {
 	if err != nil {
 		return // the process has ended
 	}
+	a.recallIfWatched() // it may have been watched before it arrived
 	tracer := st.TracerPID
 	switch {
 	case isOurs(tracer):

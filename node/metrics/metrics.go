@@ -191,7 +191,7 @@ func New(who Identity, snapshot func() Snapshot) *Metrics {
 var (
 	results    = []string{api.ResultMoved, api.ResultRefused, api.ResultFailed}
 	directions = []string{Out, In, Home, Back}
-	causes     = []string{api.CauseBalancer, api.CauseBattery, api.CauseCommand, api.CauseComeHome, api.CauseHours, api.CauseLost, api.CauseOwner, api.CauseShutdown, api.CauseSleep, api.CauseTakeover, api.CauseUser}
+	causes     = []string{api.CauseBalancer, api.CauseBattery, api.CauseCommand, api.CauseComeHome, api.CauseHours, api.CauseLost, api.CauseOwner, api.CauseShutdown, api.CauseSleep, api.CauseTakeover, api.CauseUser, api.CauseWatched}
 )
 
 // begin creates all series that are known in advance, with the value 0.

@@ -97,6 +97,7 @@ var floors = map[string]floor{
 	"migrator/pages":     {4, world},
 	"migrator/eligible":  {4, world},
 	"gossip/peer":        {4, world},
+	"node/watchdogs":     {4, world},
 	"node/locks":         {4, world},
 	"node/sampler":       {4, world},
 	"node/control":       {4, world},
@@ -118,6 +119,7 @@ var floors = map[string]floor{
 	"internal/unit":       {3, world},
 	"internal/userdb":     {3, world},
 
+	"balancer/watchdog":   {2, pure},
 	"balancer/leave":      {2, pure},
 	"migrator/patch":      {2, pure},
 	"homeproxy/burst":     {2, pure},

@@ -14,6 +14,7 @@ const CAUSES = {
   "come-home": ["needs home", "It made a system call that works only at home."],
   owner: ["owner is back", "The owner of its host came back."],
   user: ["kept at home", "Its user keeps it at home."],
+  watched: ["watched", "Another process polls its CPU time or memory in /proc."],
   lost: ["host failed", "Its host did not answer, so the process was killed."],
   shutdown: ["agent stopped", "An agent was stopped."],
   sleep: ["sleep", "A machine went to sleep."],
