@@ -178,7 +178,7 @@ func (pm *permits) watchLocks() {
 // followReaders lets home notice the watchdogs of the processes that could leave soon.
 func (b *balance) followReaders() {
 	b.mu.Lock()
-	sampled := slices.Concat(b.snap.Processes, b.snap.Young)
+	sampled := slices.Concat(b.snap.Processes, b.snap.Young, b.snap.Newborn)
 	b.mu.Unlock()
 	var busy []id.Process
 	for _, x := range b.natives(sampled) {

@@ -157,7 +157,8 @@ func (t *Table) FollowOnly(ps []id.Process) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	for _, j := range t.jobs {
-		if !wanted[j] && !(j.looks.Matters(now()) && exists(j.id)) {
+		stays := wanted[j] || j.looks.Matters(now()) && exists(j.id)
+		if !stays {
 			t.forgetLocked(j.files)
 			delete(t.jobs, j.id)
 		}
