@@ -141,7 +141,7 @@ func TestTwoKeepersAreApart(t *testing.T) {
 	}
 }
 
-// TestRole: the namespace tells a den, also one with the IDs of earlier releases. The UID does not.
+// TestRole: the namespace tells a den, whatever its IDs. The UID does not.
 func TestRole(t *testing.T) {
 	if role := procfs.Default.Role(start(t, testBase).Pid); role != procfs.Keeper {
 		t.Errorf("a keeper has the role %d", role)

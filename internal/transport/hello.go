@@ -14,12 +14,8 @@ import (
 	"mosix/internal/identity"
 )
 
-// Supported versions of the hello frame. Each protocol states its own range of versions in its
-// first frame.
-//
-// Versions:
-//
-//	1  2026-11  hello in both directions, then the protocol's bytes
+// The range of versions in a hello. Agents of all releases must accept each other's hello, because they stay
+// members of one cluster. So the range never changes.
 const (
 	versionMin = 1
 	versionMax = 1

@@ -43,7 +43,7 @@ func TestUsersWithIDsOfDens(t *testing.T) {
 		move(home, cmd.PID(), host)
 		return cmd.PID()
 	}
-	jobs := map[id.Node]int{"n1": start("n1", 1700201104, "n2")} // the keepers of earlier releases have such IDs
+	jobs := map[id.Node]int{"n1": start("n1", 1700201104, "n2")} // an ID that a keeper could have
 	all := s.Processes("n2")
 	guest, err := procfs.Default.Status(all[slices.IndexFunc(all, Process.Guest)].PID)
 	must(t, err)
