@@ -5,10 +5,8 @@ import (
 	"encoding/binary"
 	"slices"
 	"strings"
-	"time"
 
 	"mosix/internal/abi"
-	"mosix/internal/mem"
 )
 
 // Reach says what a call can change or notice at home. Package ledger needs it for protected guests.
@@ -18,8 +16,8 @@ type Reach uint8
 const (
 	ReachesWorld    Reach = iota // anything
 	ReachesNothing               // it reads the state of the process or the machine
-	ReachesPath                  // it reads the state of files that it names
-	ReachesStat                  // it reads the attributes of the file that Named returns
+	ReachesPath                  // it reads the state of the file that Named returns
+	ReachesContent               // it maps the file that ReadsContent returns
 	ReachesOpen                  // it opens a file that may exist
 	ReachesWait                  // it waits, and consumes nothing but the alerts of AlertFDs
 	ReachesExit                  // it ends one thread
@@ -41,8 +39,7 @@ var reaches = func() (of [len(index)]Reach) {
 			getpgid getsid getpriority ioprio_get capget sched_getparam sched_getscheduler sched_getattr sched_getaffinity
 			sched_get_priority_max sched_get_priority_min sched_rr_get_interval clock_gettime clock_getres gettimeofday time getitimer
 			timer_gettime timer_getoverrun rt_sigpending getcwd`,
-		ReachesStat: `stat lstat`,
-		ReachesPath: `access faccessat faccessat2 readlink readlinkat statfs getxattr lgetxattr listxattr llistxattr`,
+		ReachesPath: `stat lstat access faccessat faccessat2 readlink readlinkat statfs getxattr lgetxattr listxattr llistxattr`,
 		ReachesWait: `nanosleep clock_nanosleep poll ppoll select pselect6`,
 		ReachesFile: `fstat fstatfs pread64 preadv fadvise64 readahead fgetxattr flistxattr getsockname getpeername timerfd_gettime`,
 
@@ -63,6 +60,8 @@ var reaches = func() (of [len(index)]Reach) {
 const (
 	openCreate, openExclusive, openTruncate, openTemporary = 0x40, 0x80, 0x200, 0x400000
 
+	nrLstat, nrReadlink, nrLgetxattr, nrLlistxattr, nrReadlinkat, nrFaccessat, nrFaccessat2 = 6, 89, 192, 195, 267, 269, 439
+
 	nrStat, nrSelect, nrPselect, nrPpoll, nrStatx = 4, 23, 270, 271, 332
 )
 
@@ -78,12 +77,12 @@ func ReachOf(r Request) Reach {
 		if path := r.Input(a[1]); int32(a[0]) >= 0 && (len(path) == 0 || path[0] == 0) {
 			return ReachesFile
 		}
-		return ReachesStat
+		return ReachesPath
 	case abi.SysMmap:
 		if _, _, _, piece := PieceOf(r); piece {
 			return ReachesNothing
 		}
-		return ReachesPath
+		return ReachesContent
 	case abi.SysMunmap:
 		return ReachesMapping
 	case abi.SysPrlimit:
@@ -124,6 +123,9 @@ func (r Request) Input(at uint64) []byte {
 	return nil
 }
 
+// IsWrite reports whether the call nr is write, writev, pwrite64 or pwritev.
+func IsWrite(nr uint32) bool { return int(nr) < len(reaches) && reaches[nr] == ReachesWrite }
+
 // Tells reports whether r is an lseek that only asks for the position.
 func Tells(r Request) bool { return r.Nr == nrLseek && r.Args[1] == 0 && uint32(r.Args[2]) == seekCur }
 
@@ -155,18 +157,33 @@ func MayReopen(r Request) bool {
 // Creates reports whether the open r has O_CREAT.
 func Creates(r Request) bool { return openFlags(r.Nr, r.Args)&openCreate != 0 }
 
-// Named returns the directory and the path of the open or stat r, and whether r follows a link at its end.
+// Truncates reports whether the open r has O_TRUNC.
+func Truncates(r Request) bool { return openFlags(r.Nr, r.Args)&openTruncate != 0 }
+
+// Stats reports whether the call nr is one of the forms of stat that take a path.
+func Stats(nr uint32) bool {
+	return nr == nrStat || nr == nrLstat || nr == nrNewfstatat || nr == nrStatx
+}
+
+// Named returns the directory and the path of r, whose reach is ReachesPath or ReachesOpen. follows says that r
+// follows a link at the end of that path.
 func Named(r Request) (dir uint64, path []byte, follows bool) {
 	const atWorkingDirectory, noFollow, atNoFollow = ^uint64(99), 0x20000, 0x100
 	switch a := r.Args; r.Nr {
 	case nrOpenat:
 		return a[0], r.Input(a[1]), a[2]&noFollow == 0
-	case nrNewfstatat:
+	case nrNewfstatat, nrFaccessat2:
 		return a[0], r.Input(a[1]), a[3]&atNoFollow == 0
 	case nrStatx:
 		return a[0], r.Input(a[1]), a[2]&atNoFollow == 0
+	case nrFaccessat, nrReadlinkat:
+		return a[0], r.Input(a[1]), r.Nr == nrFaccessat
+	case nrOpen:
+		return atWorkingDirectory, r.Input(a[0]), a[1]&noFollow == 0
+	case nrLstat, nrReadlink, nrLgetxattr, nrLlistxattr:
+		return atWorkingDirectory, r.Input(a[0]), false
 	default:
-		return atWorkingDirectory, r.Input(a[0]), r.Nr == nrStat || r.Nr == nrOpen && a[1]&noFollow == 0
+		return atWorkingDirectory, r.Input(a[0]), true
 	}
 }
 
@@ -179,76 +196,6 @@ func Uses(r Request, fd int32) bool {
 	}
 	replaced, one := Replaced(r.Nr, r.Args)
 	return one && replaced == fd || r.Nr == nrCloseRange
-}
-
-// WaitsBriefly reports whether r, whose reach is ReachesWait, sleeps for less than a second, or only
-// looks whether descriptors are readable. now reads a clock.
-func WaitsBriefly(r Request, now func(clock int) int64) bool {
-	const pollOut, pollfd = 4, 8
-	le, a := binary.LittleEndian, r.Args
-	span := func(at uint64, unit time.Duration) time.Duration {
-		b := r.Input(at)
-		if len(b) != 16 || le.Uint64(b) > 1<<32 {
-			return time.Hour << 20
-		}
-		return time.Duration(le.Uint64(b))*time.Second + time.Duration(le.Uint64(b[8:])%1e9)*unit
-	}
-	var wait time.Duration
-	switch r.Nr {
-	case abi.SysNanosleep:
-		return span(a[0], 1) < time.Second
-	case nrClockNanosleep:
-		if wait = span(a[2], 1); a[1]&timerAbstime != 0 && a[0] <= 1 {
-			wait -= time.Duration(now(int(a[0])))
-		}
-		return wait < time.Second
-	case nrSelect, nrPselect:
-		if wait = span(a[4], 1); r.Nr == nrSelect {
-			wait = span(a[4], time.Microsecond)
-		}
-		return int32(a[0]) == 0 && wait < time.Second || wait == 0 && !slices.ContainsFunc(r.Input(a[2]), func(b byte) bool { return b != 0 })
-	case abi.SysPoll, nrPpoll:
-		for b := r.Input(a[0]); len(b) >= pollfd; b = b[pollfd:] {
-			if b[4]&pollOut != 0 {
-				return false
-			}
-		}
-		return r.Nr == nrPpoll && span(a[2], 1) == 0 || r.Nr == abi.SysPoll && int32(a[2]) == 0
-	}
-	return false
-}
-
-// Payload returns the bytes that r writes, and their offset, or -1 if it writes at the file's position.
-// ok is false if the kernel may refuse the arguments.
-func Payload(r Request) (data []byte, offset int64, ok bool) {
-	const base, iovec = mem.PageSize, 16
-	if offset = -1; r.Nr == abi.SysPwrite64 || r.Nr == abi.SysPwritev {
-		if offset = int64(r.Args[3]); offset < 0 {
-			return nil, -1, false
-		}
-	}
-	if r.Nr == abi.SysWrite || r.Nr == abi.SysPwrite64 {
-		data = r.Input(r.Args[1])
-		return data, offset, uint64(len(data)) == r.Args[2]
-	}
-	plan, errno := Lay(r, base, 2*MaxData)
-	var slot []byte
-	for _, w := range plan.Writes {
-		slot = append(slot, make([]byte, max(0, w.Off+len(w.Data)-len(slot)))...)
-		copy(slot[w.Off:], w.Data)
-	}
-	part := func(at, n uint64) []byte {
-		if size := uint64(len(slot)); at < base || at-base > size || n > size-(at-base) {
-			ok = ok && n == 0
-			return nil
-		}
-		return slot[at-base:][:n]
-	}
-	ok = errno == 0
-	for v := part(plan.Args[1], plan.Args[2]*iovec); len(v) >= iovec && len(data) <= MaxData; v = v[iovec:] {
-		data = append(data, part(binary.LittleEndian.Uint64(v), binary.LittleEndian.Uint64(v[8:]))...)
-	}
-	return data, offset, ok && len(data) <= MaxData
 }
 
 // ActsAtHome reports whether a call of class Both has an effect at home that must not happen twice.

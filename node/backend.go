@@ -197,9 +197,6 @@ func (cs *commands) row(s home.State) (control.Process, bool) {
 	if s.Where != "" {
 		s.MarkSilence(&p.Process)
 		s.MarkShortage(&p.Process)
-		if s.Latched {
-			p.Threads = max(p.Threads-1, 1)
-		}
 		p.Where, p.State, p.Copy = s.Where, api.ProcessAway, describeCopy(s.Copy)
 		p.CPUSeconds = max(s.CPU.Seconds(), p.CPUSeconds)
 		p.ForwardedCalls, p.ForwardedBytes, p.Talk = s.Traffic.Calls, s.Traffic.Bytes, s.Traffic.Talk

@@ -69,11 +69,11 @@ func TestCopiesShareTheLink(t *testing.T) {
 		need                       Need
 		speed, forced, least, most float64
 	}{
-		"fast hosts":                  {ForFile, 1, 0, 0.78, 0.81},
-		"slow hosts with readers":     {ForReader, 0.3, 0, 0.6, 0.81},
-		"slow hosts without readers":  {ForFile, 0.3, 0, 0.4, 0.81},
-		"beside forced copies":        {ForFile, 1, 0.3, 0.48, 0.51},
-		"forced copies fill the link": {ForFile, 1, 1, 0.2, 0.3},
+		"fast hosts":                  {ForSafety, 1, 0, 0.78, 0.81},
+		"slow hosts after signals":    {ForHome, 0.3, 0, 0.6, 0.81},
+		"slow hosts without signals":  {ForSafety, 0.3, 0, 0.4, 0.81},
+		"beside forced copies":        {ForSafety, 1, 0.3, 0.48, 0.51},
+		"forced copies fill the link": {ForSafety, 1, 1, 0.2, 0.3},
 	} {
 		used, counts := crowd(x.need, x.speed, x.forced)
 		if used < x.least || used > x.most || slices.Max(counts) > slices.Min(counts)+1 {
@@ -88,12 +88,12 @@ func TestOrderOfCopies(t *testing.T) {
 	now := time.Hour
 	c.Ask(process(1), ForSafety, 0)
 	c.Ask(process(3), ForSafety, now)
+	c.Ask(process(4), ForSafety, now)
+	c.Ask(process(5), ForSafety, now)
 	c.Ask(process(6), ForSafety, now)
-	c.Ask(process(4), ForFile, now)
-	c.Ask(process(5), ForFile, now)
-	c.Ask(process(2), ForReader, now)
-	c.Ask(process(3), ForReader, now)
-	c.Ask(process(4), ForFile, now+1)
+	c.Ask(process(2), ForHome, now)
+	c.Ask(process(3), ForHome, now)
+	c.Ask(process(4), ForSafety, now+1)
 	var order []id.HomePID
 	for ; now < time.Hour+time.Minute; now += startTime {
 		if guest, ok := c.Grant(now); ok {
@@ -105,9 +105,9 @@ func TestOrderOfCopies(t *testing.T) {
 	}
 }
 
-func TestCallsAndReadersAlternate(t *testing.T) {
+func TestCallsAndSignalsAlternate(t *testing.T) {
 	var c Copies
-	for i, need := range []Need{ForFile, ForReader, ForReader, ForCall, ForCall, ForCall} {
+	for i, need := range []Need{ForSafety, ForHome, ForHome, ForCall, ForCall, ForCall} {
 		c.Ask(process(i), need, time.Hour)
 	}
 	for _, want := range []int{3, 1, 4, 2, 5, 0} {
@@ -121,7 +121,7 @@ func TestCallsAndReadersAlternate(t *testing.T) {
 
 func TestCopiesWaitForEvictions(t *testing.T) {
 	c := Copies{Evictions: 1}
-	c.Ask(process(1), ForReader, time.Hour)
+	c.Ask(process(1), ForHome, time.Hour)
 	_, during := c.Grant(time.Hour)
 	c.Evictions = 0
 	_, after := c.Grant(time.Hour)
@@ -131,7 +131,7 @@ func TestCopiesWaitForEvictions(t *testing.T) {
 }
 
 func TestOnlyDueCopiesBeginBesideAHomecoming(t *testing.T) {
-	for _, need := range []Need{ForCall, ForReader, ForFile, ForSafety} {
+	for _, need := range []Need{ForCall, ForHome, ForSafety} {
 		c := Copies{Homecomings: 1}
 		c.Ask(process(1), need, time.Hour)
 		wait := max(time.Duration(need), 0)
@@ -151,9 +151,9 @@ func TestCopiesThatCanWaitLetYoungProcessesLeave(t *testing.T) {
 		need         Need
 		stream, wait time.Duration
 	}{
-		"a reader":          {ForReader, 20 * time.Second, 0},
-		"an unread file":    {ForFile, 20 * time.Second, 20*time.Second + streamPause},
-		"an endless stream": {ForFile, time.Hour, longestStream},
+		"a signal":          {ForHome, 20 * time.Second, 0},
+		"nothing waits":     {ForSafety, 20 * time.Second, 20*time.Second + streamPause},
+		"an endless stream": {ForSafety, time.Hour, longestStream},
 	} {
 		var c Copies
 		c.Ask(process(1), x.need, time.Hour)
@@ -178,9 +178,9 @@ func TestCopyThatCanWaitBeginsOnlyBesideATrickle(t *testing.T) {
 		carried time.Duration // by the first copy, in a second
 		begins  bool
 	}{
-		"a reader":           {ForReader, 500 * time.Millisecond, true},
-		"an unread file":     {ForFile, 500 * time.Millisecond, false},
-		"beside a slow host": {ForFile, 100 * time.Millisecond, true},
+		"a signal":           {ForHome, 500 * time.Millisecond, true},
+		"nothing waits":      {ForSafety, 500 * time.Millisecond, false},
+		"beside a slow host": {ForSafety, 100 * time.Millisecond, true},
 	} {
 		var c Copies
 		c.Ask(process(1), x.need, time.Hour)
@@ -197,8 +197,8 @@ func TestCopyThatCanWaitBeginsOnlyBesideATrickle(t *testing.T) {
 func TestOneCopyRunsBesideAHomecoming(t *testing.T) {
 	for homecomings, want := range []bool{true, false} {
 		c := Copies{Homecomings: homecomings}
-		c.Ask(process(1), ForReader, time.Hour)
-		c.Ask(process(2), ForReader, time.Hour)
+		c.Ask(process(1), ForHome, time.Hour)
+		c.Ask(process(2), ForHome, time.Hour)
 		c.Grant(time.Hour)
 		c.Carried(process(1), 300*time.Millisecond, time.Hour+500*time.Millisecond)
 		if _, second := c.Grant(time.Hour + time.Second); second != want {
@@ -207,9 +207,9 @@ func TestOneCopyRunsBesideAHomecoming(t *testing.T) {
 	}
 }
 
-// Otherwise the copies for a few logs would keep all further workers at home.
-func TestCopiesForOutputAreRelaxed(t *testing.T) {
-	for need, want := range map[Need]bool{ForCall: false, ForReader: true, ForFile: true} {
+// Otherwise the copies for a few signals would keep all further workers at home.
+func TestCopiesWithoutCallsAreRelaxed(t *testing.T) {
+	for need, want := range map[Need]bool{ForCall: false, ForHome: true, ForSafety: true} {
 		var c Copies
 		c.Ask(process(1), need, time.Hour)
 		c.Grant(time.Hour)

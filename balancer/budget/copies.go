@@ -8,14 +8,13 @@ import (
 	"mosix/internal/id"
 )
 
-// Need says what waits for a copy. Its value is how long later requests for readers may overtake it.
+// Need says what waits for a copy. Its value is how long later requests for ForHome may overtake it.
 type Need time.Duration
 
 // The needs.
 const (
 	ForCall   Need = -Need(2 * time.Minute) // the guest itself
-	ForReader Need = 0                      // output for which a process may wait
-	ForFile   Need = Need(2 * time.Minute)  // other output
+	ForHome   Need = 0                      // home, after a signal or a change of an input
 	ForSafety Need = Need(5 * time.Minute)  // nothing: the copy only shortens what a takeover repeats
 )
 
@@ -117,7 +116,7 @@ func (c *Copies) Grant(now time.Duration) (guest id.Process, ok bool) {
 		return guest, false
 	case len(c.running) > 0 && (now < c.granted+startTime || now < c.paid+credit):
 		return guest, false
-	case len(c.running) > 0 && c.waiting[0].need > ForReader && !c.trickles(now):
+	case len(c.running) > 0 && c.waiting[0].need > ForHome && !c.trickles(now):
 		return guest, false
 	case now < c.paid && now < c.active+longestRest:
 		return guest, false
@@ -133,18 +132,18 @@ func (c *Copies) Grant(now time.Duration) (guest id.Process, ok bool) {
 
 // trickles reports whether the running copies have been slow for long, and not only in a moment. If two become fast
 // together, they overflow the queue of the switch, and signs of life are lost for seconds. That is no price to pay
-// for a copy that no process waits for.
+// for a copy for which nothing waits.
 func (c *Copies) trickles(now time.Duration) bool {
 	const proof, share = time.Second, 3
 	span := now - c.granted
 	return span >= proof && c.carried < span/share
 }
 
-// takeNext removes the request that is served next. Calls and readers alternate, because each can fill the link for ever.
+// takeNext removes the request that is served next. ForCall and ForHome alternate, because each can fill the link for ever.
 func (c *Copies) takeNext() request {
 	at := 0
 	if c.served == ForCall {
-		at = max(slices.IndexFunc(c.waiting, func(r request) bool { return r.need == ForReader }), 0)
+		at = max(slices.IndexFunc(c.waiting, func(r request) bool { return r.need == ForHome }), 0)
 	}
 	next := c.waiting[at]
 	c.waiting = slices.Delete(c.waiting, at, at+1)

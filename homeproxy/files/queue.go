@@ -55,6 +55,7 @@ type queue struct {
 	journal journal
 	state
 	calls   []Owed // the batch in flight, joined
+	began   int64  // when the batch in flight was sent, in ns
 	writes  bool   // the other batch has a write, which must not wait for the next call
 	awaited bool   // a call waits until the queue is empty, so no write may overtake it
 	// announced says that the other batch was passed to Process.Ahead, and takes no more calls.
@@ -168,7 +169,7 @@ func (t *Table) requestOf(calls []Owed) homeproxy.Request {
 		all = append(all, o.request())
 	}
 	last := &all[len(all)-1]
-	last.Room = t.current && isWrite(last.Nr)
+	last.Room = t.current && homeproxy.IsWrite(last.Nr)
 	all[0].Then = all[1:]
 	return all[0]
 }
@@ -215,6 +216,7 @@ func (t *Table) Confirm(tid id.HomePID, seq id.Seq, res homeproxy.Result, now in
 		q.awaited = false
 		q.journal.commit(q.state)
 	}
+	q.began = now
 	t.Drain(0)
 	return true
 }

@@ -154,7 +154,7 @@ type Ticket struct {
 
 // Sent is called just before a call of thread tid goes home. It adds the Table's questions to req.
 func (t *Table) Sent(tid id.HomePID, req *homeproxy.Request, now int64) Ticket {
-	writes := isWrite(req.Nr)
+	writes := homeproxy.IsWrite(req.Nr)
 	t.forgetMoment()
 	if !writes {
 		t.dropRooms()

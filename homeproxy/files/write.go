@@ -9,15 +9,13 @@ import (
 )
 
 const (
-	roomLife     = second    // how long room holds, in ns: other programs fill the disk too
+	roomLife = second // how long room holds, in ns: other programs fill the disk too
+	// lateAfter is how long home may take to confirm writes before the host answers no further one, in ns.
+	lateAfter    = second / 10
 	largestWrite = 128 << 10 // larger writes wait for home
 	// largestOffset is below the maximum file size of every file system that reports room.
 	largestOffset = 1 << 34
 )
-
-func isWrite(nr uint32) bool {
-	return nr == abi.SysWrite || nr == abi.SysWritev || nr == abi.SysPwrite64 || nr == abi.SysPwritev
-}
 
 // learnRoom stores the room that home has reported for the descriptor of r. It returns false if
 // the host must not answer writes.
@@ -41,10 +39,10 @@ func (t *Table) dropRooms() {
 }
 
 // write answers a write to a regular file that has room, and queues its data. If the batch is full,
-// the write waits only until the batch in flight is confirmed.
+// or home is slow, the write waits until the batch in flight is confirmed.
 func (t *Table) write(c Call) (Action, int64) {
 	r := t.records[int32(c.Args[0])]
-	if r == nil || !isWrite(c.Nr) || c.Now > r.until || t.queue.awaited {
+	if r == nil || !homeproxy.IsWrite(c.Nr) || c.Now > r.until || t.queue.awaited {
 		return Forward, 0
 	}
 	from, size := t.buffersOf(c)
@@ -59,6 +57,12 @@ func (t *Table) write(c Call) (Action, int64) {
 	if t.queue.sent > 0 && !t.queue.fits(size) {
 		t.announce()
 		return Wait, 0
+	}
+	if t.queue.sent > 0 && c.Now > t.queue.began+lateAfter {
+		return Wait, 0
+	}
+	if t.queue.sent == 0 {
+		t.queue.began = c.Now
 	}
 	ok := t.queue.add(c, o, size, int64(size), func(b []byte) bool {
 		for _, x := range from {

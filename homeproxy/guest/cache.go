@@ -48,6 +48,7 @@ type homeCache struct {
 	*Answers // nil: nothing is cached
 	home     string
 	session  uint64 // session of the connected home agent; 0: no cached answer may be used
+	used     usedNames
 }
 
 // KeepNames makes g use the answers in a, which may be nil. It is called before Serve.
@@ -68,6 +69,9 @@ func (g *Guest) Forget(b wire.ForgetBody) {
 	if c.session != b.Session {
 		c.session = b.Session
 		g.table.UseCache(c)
+	}
+	if g.machine.IsProtected() && (b.All || len(b.Numbers) > 0) {
+		g.checkUsedNamesLocked()
 	}
 }
 
@@ -100,7 +104,11 @@ func now() int64 { return kern.Now(kern.ClockBoottime) }
 func (c *homeCache) Name(view namecache.Vouch, q namecache.Question) (ret int64, out []byte, ok bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	return c.all.Get(c.home, c.session, view, q, now())
+	ret, out, ok = c.all.Get(c.home, c.session, view, q, now())
+	if ok {
+		c.used.add(view, q)
+	}
+	return ret, out, ok
 }
 
 func (c *homeCache) PutName(v namecache.Vouch, q namecache.Question, ret int64, out []byte) {

@@ -1,7 +1,6 @@
 package homeend
 
 import (
-	"errors"
 	"slices"
 
 	"mosix/homeproxy"
@@ -16,12 +15,11 @@ type Call struct {
 	homeproxy.Request
 	Restart  bool // it continues a call that has returned ERESTART_RESTARTBLOCK
 	Repeated bool // the stub has got it already
-	Answered bool // it is not made now: the slot gets its result by Thread.Answer
+	Answered bool // it is not made: the slot gets its result by Thread.Answer
 	Aimed    bool // its signal must go to the calling thread
 
 	nature Nature
 	answer int64
-	input  []byte // of an answered read
 }
 
 // notMade is the result of a call that the guest must repeat.
@@ -127,14 +125,11 @@ func (m *Machine) advance(t *thread) {
 		if j.inPlace && m.freeing { // its pages could become inaccessible
 			return
 		}
-		if j.Seq != 0 && !j.Answered && !t.Prepare(&j.Call) {
-			return
-		}
 		switch t.queue = slices.Delete(t.queue, 0, 1); {
 		case j.Seq == 0:
 			m.help(t, Helping, j, j.work)
 		case j.Answered:
-			t.Answer(j.Seq, j.answer, j.input)
+			t.Answer(j.Seq, j.answer)
 			m.enter(t, Calling, j)
 			m.again = true
 		case j.Nr == abi.SysRtSigtimedwait:
@@ -153,9 +148,6 @@ func (m *Machine) start(t *thread, j *job) {
 	case s == Idle && j.Nr == abi.SysClone:
 		m.decline(t, j, homeproxy.Result{Ret: homeproxy.Unserved})
 	case s == Idle:
-		if _, exits := m.Exit(); exits { // the outbox is released, so no homecoming can build on the copy
-			m.Release(errors.New("its shadow cannot call exit_group"))
-		}
 		m.enter(t, Idle, nil)
 		m.decline(t, j, homeproxy.Result{AtHome: true})
 	default:
@@ -188,7 +180,7 @@ func (m *Machine) finish(t *thread, j *job) {
 		return
 	}
 	res.Kept = !res.AtHome && m.keep(t, j.Seq, res)
-	if len(j.Then) > 0 && isWrite(j.Then[0].Nr) && uint64(res.Ret) == j.Args[2] && m.host != nil {
+	if len(j.Then) > 0 && homeproxy.IsWrite(j.Then[0].Nr) && uint64(res.Ret) == j.Args[2] && m.host != nil {
 		if next := j.later(1); m.isExact(t, next) {
 			next.cancelled = m.stopped && j.interrupted // only Thread.Interrupt lets a stopped shadow write
 			t.queue = append(t.queue, next)
@@ -198,8 +190,6 @@ func (m *Machine) finish(t *thread, j *job) {
 	j.work.Complete(&res, m.host != nil || m.taking)
 	m.Tell(t.tid, j.Seq, res)
 }
-
-func isWrite(nr uint32) bool { return nr == abi.SysWrite || nr == abi.SysPwrite64 }
 
 // decline answers j with res, and makes sure that a repeated request does not make it.
 func (m *Machine) decline(t *thread, j *job, res homeproxy.Result) {

@@ -4,7 +4,6 @@ import (
 	"slices"
 	"time"
 
-	"mosix/internal/abi"
 	"mosix/internal/id"
 )
 
@@ -17,12 +16,11 @@ const (
 	interruptAgain = time.Second
 )
 
-// Cancel ends call seq of thread tid. If it has not finished, its result is a restart code. Cancel ignores
-// an unknown call: an answer could be taken for that of an older host's execve.
+// Cancel ends call seq of thread tid. If it has not finished, its result is a restart code.
 func (m *Machine) Cancel(tid id.HomePID, seq id.Seq) {
 	m.events.Note("cancel", tid, seq, 0)
 	j := m.find(tid, seq)
-	if j != nil && (j.Nr != abi.SysExitGroup || m.guard == nil || m.Protects()) { // no copy can follow an exit
+	if j != nil {
 		j.cancelled = true
 		m.attend()
 	}
@@ -55,7 +53,7 @@ func (m *Machine) heedCancels(t *thread) {
 	}
 	switch j := t.job; {
 	case j == nil || !m.mustEnd(t, j):
-	case t.state != Calling && t.state != Writing: // this needs no help from the process, which may be stopped
+	case t.state != Calling: // this needs no help from the process, which may be stopped
 		j.cancelled, j.dropped = false, true
 		m.decline(t, j, notMade)
 	case !m.traced && t.Slot().Busy:

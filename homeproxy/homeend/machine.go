@@ -1,4 +1,4 @@
-// Package homeend decides the order of calls, signals, copies and held output at the home of a process that
+// Package homeend decides the order of calls, signals and copies at the home of a process that
 // is away. Its one invariant: a call is made at most once, even if the agent dies between any two actions.
 //
 // The exported methods of Machine are its events. Its actions are calls of the interfaces in ports.go,
@@ -25,7 +25,8 @@ type Machine struct {
 	threads []*thread // never changed in place: an action can add or remove one during a loop
 	byTID   map[id.HomePID]*thread
 	signals signalLog
-	guard   *guard // nil: the guest has never been protected
+	guard   *guard // nil: the guest is not protected
+	exit    *int   // the wait status with which the guest has ended, or nil
 
 	taking  bool // home takes over
 	closed  bool
@@ -46,7 +47,6 @@ const (
 	Blocking  State = "Blocking"
 	Preparing State = "Preparing"
 	Calling   State = "Calling"
-	Writing   State = "Writing"
 	Helping   State = "Helping"
 	Inherited State = "Inherited"
 )
@@ -128,7 +128,7 @@ func (m *Machine) Rung() { m.attend() }
 func (m *Machine) Close() { m.closed, m.host = true, nil }
 
 // attend does all that can be done now. Signals come first: one that a call has raised must be pending
-// when the call's result arrives. No call overtakes the held calls that are due.
+// when the call's result arrives.
 func (m *Machine) attend() {
 	if m.again = true; m.attending { // an action has caused this event
 		return
@@ -145,7 +145,6 @@ func (m *Machine) attend() {
 		for _, t := range ready {
 			m.collect(t)
 		}
-		m.sendOutbox()
 		for _, t := range m.threads {
 			m.advance(t)
 			m.heedCancels(t)
@@ -162,9 +161,6 @@ func (m *Machine) collect(t *thread) {
 		m.start(t, j)
 		return
 	}
-	if _, _, signalled := m.process.Oldest(); signalled && was == Writing && m.writesToNobody() { // see takeSignals
-		return
-	}
 	switch m.enter(t, Idle, nil); was {
 	case Calling:
 		m.finish(t, j)
@@ -176,9 +172,6 @@ func (m *Machine) collect(t *thread) {
 	case Blocking:
 		t.Restore()
 		m.waitForSignals(t, j)
-	case Writing:
-		m.wrote(t, j)
-		t.Restore()
 	case Helping:
 		if t.Restore(); j.done != nil {
 			j.done()
@@ -203,7 +196,7 @@ func (m *Machine) Do(tid id.HomePID, w Work) {
 // DoNow lets an idle thread do the work that plan returns for it, and then calls done. A busy thread may
 // block for ever. frees says that the work frees memory. DoNow returns false if no thread can begin.
 func (m *Machine) DoNow(plan func(id.HomePID) Work, frees bool, done func()) bool {
-	i := slices.IndexFunc(m.threads, func(t *thread) bool { return t.state == Idle && len(t.queue) == 0 })
+	i := slices.IndexFunc(m.threads, (*thread).isFree)
 	if i < 0 || m.closed || frees && m.freeing || m.process.IsStopped() {
 		return false
 	}
@@ -215,6 +208,11 @@ func (m *Machine) DoNow(plan func(id.HomePID) Work, frees bool, done func()) boo
 	m.attend()
 	return true
 }
+
+// HasFreeThread reports whether a thread could begin work of DoNow.
+func (m *Machine) HasFreeThread() bool { return slices.ContainsFunc(m.threads, (*thread).isFree) }
+
+func (t *thread) isFree() bool { return t.state == Idle && len(t.queue) == 0 }
 
 // Borrow takes the right to trace the shadow until Return, and reports whether it was free.
 func (m *Machine) Borrow() bool {

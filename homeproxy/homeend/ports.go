@@ -18,23 +18,8 @@ type Process interface {
 	Oldest() (s Signal, full, ok bool) // looks at the ring of signals; s.Ticket is always valid
 	Pop()                              // removes that signal
 
-	Opened(fd int32)                // the guest has a new descriptor that a takeover would close
-	Forget(homeproxy.Request)       // the request may change descriptors
-	Holds(ledger.Entry)             // a call has entered the outbox
-	UrgencyOf(ledger.Entry) Urgency // of that call; after Later, Machine.Awaited may follow
-	Made(e ledger.Entry, all bool)  // all: the outbox has no further call for its file
-	IsBroken(ledger.File) bool      // the pipe or terminal has lost its reader
-	Enlarge(ledger.Entry) bool      // makes room for a held write in its pipe, if that is possible
-	UseReserve() bool               // frees the disk space that is reserved for held writes, if there is any
-
-	// Relay lets the agent make a held write for which CanRelay is true, also after the end of the process.
-	Relay(ledger.Entry)
-	CanRelay(ledger.Entry) bool
-	Relays(ledger.File) bool // it has not finished with this file; Machine.Rung follows
-
-	HasLateError() bool
-	ReturnsLateError(nr uint32, args [6]uint64) bool // the call would return such an error
-	Fail(status int)                                 // reports the error, and ends the process with a wait status
+	Opened(fd int32)          // the guest has a new descriptor that a takeover would close
+	Forget(homeproxy.Request) // the request may change descriptors
 }
 
 // Thread is a thread of the shadow, and its slot in the region.
@@ -44,20 +29,18 @@ type Thread interface {
 	Sleeps() bool // it has begun the call in its slot, and does not run
 	Save()        // keeps the result of the guest's last call during a call of the agent
 	Restore()
-	// Answer fills the slot as if the stub had made a call. input has the bytes of a read.
-	Answer(seq id.Seq, ret int64, input []byte)
+	// Answer fills the slot as if the stub had made a call.
+	Answer(seq id.Seq, ret int64)
 	// Interrupt begins to stop the thread. Machine.EndCall may follow, and Machine.Interrupted must.
 	Interrupt()
 
 	Examine(*Call) Nature
 	// Plan does not touch the slot of a repeated call. inPlace says that the call needs the program's memory.
 	Plan(*Call) (w Work, inPlace bool)
-	Prepare(*Call) (ready bool) // comes before the stub gets the call; Machine.Rung follows if it must wait
-	Probe(*Call) Work           // looks at the file that the call names
+	Probe(*Call) Work // looks at the file that the call names
 	Probed() ledger.Descriptor
 	Block(mask, set uint64) Work // leaves the signals in set blocked until the next call
-	Output(ledger.Entry) Work
-	Lose(*Call) (ret int64) // fails a call whose serial number has passed; the error of an owed one is kept
+	Lose(*Call) (ret int64)      // fails a call whose serial number has passed; the error of an owed one is kept
 }
 
 // Slot is what the region says about a thread. The next agent finds the same.
@@ -65,10 +48,8 @@ type Slot struct {
 	Seq    id.Seq // the guest's last call that the stub has got
 	Result int64  // of that call, if Saved is true or Busy is false
 	Saved  bool
-	Count  uint32 // of all calls, also the agent's
-	Busy   bool   // the last of them has not ended
-	Ret    int64  // its result
-	Unmaps bool   // it is munmap; valid if Busy is true
+	Busy   bool  // the last call, which may be the agent's, has not ended
+	Ret    int64 // its result
 }
 
 // Nature is what only the shadow knows about a call.
@@ -81,9 +62,6 @@ const (
 	OnlyAtHome         // the shadow cannot make it exactly
 	SignalsSelf        // it sends the process a signal that a thread of the shadow records
 	Aimable            // the same, and Call.Aimed can choose the thread
-	Swaps              // it replaces a signal handler by another one
-	Disarms            // it removes the handler of a signal that asks the process to end
-	Loads              // it only reads anchored memory
 )
 
 // Work is a system call, and the calls that prepare it.
@@ -118,6 +96,7 @@ type Store interface {
 	Append(ledger.Entry) error
 	Trim(before int64) error
 	IsValid() bool    // it has a copy
-	GiveUp(why error) // frees the copy; why is nil if the caller of Machine.Release has a reason
+	Failed(why error) // Append has failed, so the process must come home by a takeover
+	GiveUp()          // frees the copy
 	Take() error      // records that a takeover has begun
 }

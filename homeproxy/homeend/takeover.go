@@ -47,9 +47,9 @@ func (m *Machine) adopt(t *thread) {
 	}
 }
 
-// IsSettled reports whether the guest's calls have ended, and the due held calls are made.
+// IsSettled reports whether the guest's calls have ended.
 func (m *Machine) IsSettled() bool {
-	return !m.traced && !m.guard.failed && !m.HasDue() && !slices.ContainsFunc(m.threads, func(t *thread) bool {
+	return !m.traced && !slices.ContainsFunc(m.threads, func(t *thread) bool {
 		began, open := m.guard.Awaits(t.tid)
 		return open && t.jobFor(began.Seq) != nil || t.job != nil && t.job.cancelled
 	})
@@ -64,8 +64,7 @@ func (m *Machine) Settle() *ledger.Takeover {
 			m.keep(t, began.Seq, notMade)
 		}
 	}
-	over := &ledger.Takeover{Undo: g.Undo(m.process), Kept: g.Kept(), Inputs: g.Inputs(), Diverged: map[id.HomePID]bool{}}
-	over.Signals, over.Returned = g.Signals()
+	over := &ledger.Takeover{Steps: g.Undo(), Kept: g.Kept(), Signals: g.Signals(), Inputs: g.Inputs(), Diverged: map[id.HomePID]bool{}}
 	for _, t := range m.threads {
 		known := g.copy.Serial[t.tid]
 		if kept := over.Kept[t.tid]; len(kept) > 0 {

@@ -119,8 +119,8 @@ func (m *Machine) Gather(c *Call, memory homeproxy.Memory, stays func() bool) St
 		return Answer(-abi.ERestartNoHnd)
 	}
 	m.SetTimeout(c, &req)
-	// Home would only ask for a copy. But a repeated call may wait behind the outbox, and a copy would not help it.
-	if m.protected && c.copy == 0 && t.asked == 0 && class == homeproxy.Home && homeproxy.ReachOf(req) == homeproxy.ReachesWorld {
+	// Home would only ask for a copy.
+	if m.protected && c.copy == 0 && class == homeproxy.Home && homeproxy.ReachOf(req) == homeproxy.ReachesWorld {
 		return m.needCopy(c)
 	}
 	return Forward(req)

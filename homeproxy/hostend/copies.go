@@ -22,6 +22,9 @@ type copies struct {
 	protected bool
 	wanted    bool   // a thread waits for a copy that has not begun
 	complete  uint64 // number of the last copy that home has, or gets ahead of all later calls
+	lastCut   uint64 // number of the last copy that has stopped the guest
+	underWay  bool   // home has not answered that copy
+	confirmed uint64 // number of the last copy that home has confirmed
 	copied    int    // how many threads the last copy has; 0: that copy has failed
 }
 
@@ -121,6 +124,20 @@ func (m *Machine) needCopy(c *Call) Step {
 	return Step{state: Uncopied}
 }
 
+// LastCut returns the number of the last copy that has stopped the guest, or 0. It marks a moment for IsCopied.
+func (m *Machine) LastCut() uint64 { return m.lastCut }
+
+// IsCopied reports whether no takeover can go back to before the moment at which LastCut has returned cut.
+func (m *Machine) IsCopied(cut uint64) bool { return !m.protected || m.confirmed > cut }
+
+// AwaitCopy returns the step of a call that must wait until IsCopied(cut) is true.
+func (m *Machine) AwaitCopy(c *Call, cut uint64) Step {
+	if m.underWay && m.lastCut > cut || m.IsInterrupted(c) {
+		return Park
+	}
+	return m.needCopy(c)
+}
+
 // askForCopy returns false if t has had too many.
 func (m *Machine) askForCopy(t *thread) bool {
 	if t.asked++; t.asked > mostCopies {
@@ -147,6 +164,7 @@ func (m *Machine) delays(to Target, set uint64) bool {
 // Copied says that home has the copy with this number, or that a copy has failed if the number is 0.
 func (m *Machine) Copied(number uint64) {
 	m.events.Note("copied", 0, id.Seq(number), 0)
+	m.confirmed, m.underWay = max(m.confirmed, number), false
 	if m.complete = max(m.complete, number); number == 0 {
 		m.copied = 0
 		m.leaveStands()

@@ -256,6 +256,7 @@ func (f *Freeze) Thaw(number uint64, sent bool) {
 	m.events.Note("resume", 0, id.Seq(number), 0)
 	if number != 0 {
 		m.copied = len(m.threads)
+		m.lastCut, m.underWay = number, true
 	}
 	if sent {
 		m.complete = number

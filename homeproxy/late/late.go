@@ -74,7 +74,7 @@ func (t *Table) Before(c Call) [6]uint64 {
 // may die at any point and call After again.
 func (t *Table) After(c Call, ret *int64) (recorded string) {
 	_, writes := c.descriptor()
-	failed := writes && *ret <= 0 && c.Args[2] > 0 || c.Nr == abi.SysFtruncate && *ret < 0
+	failed := writes && *ret <= 0 && c.Args[2] > 0
 	if c.Owed && failed && !abi.IsRestart(*ret) && *ret != -int64(kern.EINTR) {
 		file := fileOf(c.TID, c.Args[0])
 		e := t.find(file)
@@ -97,12 +97,6 @@ func (t *Table) After(c Call, ret *int64) (recorded string) {
 		}
 	}
 	return ""
-}
-
-// Concerns reports whether c writes, syncs or closes a file that has an error.
-func (t *Table) Concerns(c Call) bool {
-	arg, _ := c.descriptor()
-	return arg >= 0 && t.find(fileOf(c.TID, c.Args[arg])) != nil
 }
 
 // Pending reports whether the process has an error that no call has returned.

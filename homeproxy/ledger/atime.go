@@ -8,7 +8,7 @@ import "mosix/homeproxy"
 
 // noteLook records whether the call r may show an atime. The host answers an fstat from the result of an open.
 func (l *Ledger) noteLook(r homeproxy.Request, reach homeproxy.Reach) {
-	if reach == homeproxy.ReachesStat || homeproxy.Opens(r.Nr) || reach == homeproxy.ReachesFile && !homeproxy.Accesses(r) {
+	if homeproxy.Stats(r.Nr) || homeproxy.Opens(r.Nr) || reach == homeproxy.ReachesFile && !homeproxy.Accesses(r) {
 		l.AssumeLook()
 	}
 }

@@ -28,7 +28,7 @@ func TestReadAfterALook(t *testing.T) {
 		"it lacks the look":   {func(h *home) { cut := h.takeCut(); look(h); h.commit(cut) }, true},
 	} {
 		for _, r := range []homeproxy.Request{read, mapping} {
-			h := &home{Ledger: New(false), w: newWorld()}
+			h := &home{Ledger: New(), w: newWorld()}
 			h.w.unread = true
 			c.before(h)
 			waits := !h.call(r)

@@ -20,12 +20,11 @@ func (l *Ledger) sortCount(c Call, d Descriptor, p Process) Verdict {
 	return makes(l.wakes[c.fd()] && d.Nonblocking && l.isPrivate(c.fd(), p), l.firstUse(Counts, c.fd(), d.Size)...)
 }
 
-// sortEvents decides epoll_wait. As for poll, a peer may answer only after it has got the output. Unless the
-// process wakes itself, its next read needs a copy anyway.
+// sortEvents decides epoll_wait. Unless the process wakes itself, its next read needs a copy anyway.
 func (l *Ledger) sortEvents(c Call, p Process) Verdict {
 	if int32(c.Args[3]) == 0 && p.Idle(c.fd(), true) {
 		return Verdict{Action: Answer}
-	} else if l.Holds() || len(l.wakes) == 0 || !l.isPrivate(c.fd(), p) {
+	} else if len(l.wakes) == 0 || !l.isPrivate(c.fd(), p) {
 		return Verdict{}
 	}
 	return Verdict{Action: Sleep, Entries: l.firstUse(Polls, c.fd(), 0)}

@@ -5,7 +5,7 @@ import (
 	"fmt"
 	"maps"
 	"reflect"
-	"slices"
+	"syscall"
 	"testing"
 
 	"pgregory.net/rapid"
@@ -53,36 +53,25 @@ func (w *world) Describe(fd int32) Descriptor {
 	if !ok {
 		return Descriptor{Type: Closed}
 	}
-	return Descriptor{Type: o.kind, File: File{Inode: o.inode}, Position: o.at, Size: int64(len(w.files[o.inode])), Writes: o.inode != 1, Appending: o.inode == result}
+	return Descriptor{Type: o.kind, File: File{Inode: o.inode}, Position: o.at, Size: int64(len(w.files[o.inode])), Writes: o.inode != 1}
 }
 
-// A file's path is its inode.
-func (w *world) Find(path []byte) Descriptor {
-	return Descriptor{File: File{Inode: uint64(path[0])}, Size: int64(len(w.files[uint64(path[0])]))}
-}
-
-func (w *world) undo(u Undo) {
-	for _, s := range u.Steps {
-		if s.Data != nil {
-			w.files[uint64(s.Data[0])] = w.files[uint64(s.Data[0])][:s.Args[1]]
-		} else {
-			w.do(s.Nr, int32(s.Args[0]), int64(s.Args[1]), nil)
-		}
+func (w *world) undo(steps []Step) {
+	for _, s := range steps {
+		w.do(s.Nr, int32(s.Args[0]), int64(s.Args[1]), nil)
 	}
 }
 
 func (w *world) Watched(_ int32, e Event) bool  { return w.watched&e != 0 }
 func (w *world) SetsAtime(int32) bool           { return w.unread }
-func (w *world) Watches() bool                  { return false }
 func (w *world) Alone(int32) bool               { return !w.shared }
-func (*world) Room(int32, Descriptor) int       { return 4 * mem.PageSize }
-func (*world) RoomAtEnd(int32, Descriptor) int  { return 20 }
 func (w *world) Unlocks(int32, Descriptor) bool { return w.locked }
 func (*world) Idle(int32, bool) bool            { return false }
-func (*world) Now(int) int64                    { return 1 }
-func (*world) MayTruncate(int32) bool           { return true }
 
-func (*world) Locate(_ int32, _ Descriptor, name []byte) []byte { return name }
+func (*world) Locate(c Call) string {
+	_, path, _ := homeproxy.Named(c.Request)
+	return string(path)
+}
 
 // do makes a call.
 func (w *world) do(nr uint64, fd int32, n int64, data []byte) int64 {
@@ -146,13 +135,13 @@ func (h *home) add(all ...Entry) {
 	}
 }
 
-// call makes or holds a call. It returns false for an effect.
+// call makes a call. It returns false for an effect.
 func (h *home) call(r homeproxy.Request) bool {
 	h.seq++
 	c := Call{TID: 7, Seq: h.seq, Request: r}
 	v := h.Sort(c, h.w)
 	if v.Action == Probe {
-		v = h.SortProbed(c, Descriptor{Type: Disk, File: File{Inode: []uint64{1, result}[c.fd()%2]}, Watched: h.w.watched&OpenEvents(r) != 0})
+		v = h.SortProbed(c, Descriptor{Type: Disk, File: File{Inode: []uint64{1, result}[c.fd()%2]}, Watched: h.w.watched&OpenEvents(r) != 0}, h.w)
 	}
 	if h.add(v.Entries...); v.Action == Make {
 		ret := h.w.do(uint64(r.Nr), c.fd(), int64(r.Args[1]), r.Input(mem.PageSize))
@@ -171,15 +160,11 @@ func (h *home) takeCut() int64 {
 func (h *home) commit(cut int64) {
 	h.cut = cut
 	h.Commit(cut)
-	for e, due := h.Due(); due; e, due = h.Due() {
-		h.w.do(uint64(e.Nr), e.FD, e.N, e.Data)
-		h.add(Entry{Kind: Made, Size: e.At, N: -1})
-	}
 }
 
 // restart replaces the ledger by that of a new agent.
 func (h *home) restart(t *rapid.T) {
-	h.Ledger = New(h.strict)
+	h.Ledger = New()
 	for _, b := range h.journal {
 		e, err := Decode(b)
 		if err != nil {
@@ -194,7 +179,7 @@ func (h *home) restart(t *rapid.T) {
 // as an undisturbed process had them at the cut of the last complete copy. It changes no file for that.
 func TestTakeoverReturnsToTheCopy(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
-		h := &home{Ledger: New(rapid.Bool().Draw(t, "strict")), w: newWorld()}
+		h := &home{Ledger: New(), w: newWorld()}
 		plain := newWorld()
 		atCopy, atCut, cut := plain.clone(), (*world)(nil), int64(0)
 		commit := func() {
@@ -231,14 +216,8 @@ func TestTakeoverReturnsToTheCopy(t *testing.T) {
 			}
 		}
 		seen := maps.Clone(h.w.files)
-		if h.w.undo(h.Undo(h.w)); !maps.Equal(h.w.files, seen) {
+		if h.w.undo(h.Undo()); !maps.Equal(h.w.files, seen) {
 			t.Fatalf("others could read %v, and the takeover leaves %v", seen, h.w.files)
-		}
-		if !h.strict { // lines on a terminal stay
-			for _, w := range []*world{h.w, atCopy} {
-				delete(w.files, 4)
-				delete(w.fds, terminal)
-			}
 		}
 		for _, w := range []*world{h.w, atCopy} {
 			maps.DeleteFunc(w.files, func(_ uint64, text string) bool { return text == "" })
@@ -249,38 +228,33 @@ func TestTakeoverReturnsToTheCopy(t *testing.T) {
 	})
 }
 
+func named(nr uint32, path string, flags uint64) homeproxy.Request {
+	return homeproxy.Request{Nr: nr, Args: [6]uint64{1: 8, 2: flags}, In: []homeproxy.Blob{{Addr: 8, Data: []byte(path)}}}
+}
+
 func TestWhatNeedsACopy(t *testing.T) {
-	sleep := func(seconds byte) homeproxy.Request {
-		return homeproxy.Request{Nr: abi.SysNanosleep, Args: [6]uint64{8}, In: []homeproxy.Blob{{Addr: 8, Data: append([]byte{seconds}, make([]byte, 15)...)}}}
-	}
 	futex := func(op uint64) homeproxy.Request { return homeproxy.Request{Nr: abi.SysFutex, Args: [6]uint64{8, op}} }
-	stat := func(path string) homeproxy.Request {
-		return homeproxy.Request{Nr: abi.SysNewfstatat, Args: [6]uint64{1: 8}, In: []homeproxy.Blob{{Addr: 8, Data: []byte(path + "\x00")}}}
-	}
-	const fstat = 5
-	held, poll := request(abi.SysWrite, pipe, "x"), homeproxy.Request{Nr: abi.SysPoll, Args: [6]uint64{2: 100}}
+	open := named(abi.SysOpenat, "/file", syscall.O_WRONLY)
 	for _, c := range []struct {
-		name           string
-		strict, shared bool
-		calls          []homeproxy.Request // only the last one needs a copy
+		name   string
+		shared bool
+		calls  []homeproxy.Request // only the last one needs a copy
 	}{
-		{"a socket", false, false, []homeproxy.Request{request(abi.SysWrite, socket, "x")}},
-		{"consuming from a pipe", false, false, []homeproxy.Request{request(abi.SysRead, input, ""), request(abi.SysRead, pipe, "")}},
-		{"a shared position", false, true, []homeproxy.Request{request(abi.SysRead, input, "")}},
-		{"a full pipe", false, false, []homeproxy.Request{held, held, request(abi.SysWrite, pipe, string(make([]byte, 4*mem.PageSize)))}},
-		{"a pipe whose pages are half full", false, false, slices.Repeat([]homeproxy.Request{request(abi.SysWrite, pipe, string(make([]byte, 2100)))}, 5)},
-		{"more than a screenful", true, false, slices.Repeat([]homeproxy.Request{request(abi.SysWrite, terminal, string(make([]byte, 3000)))}, 3)},
-		{"a long sleep behind output", false, false, []homeproxy.Request{sleep(9), held, sleep(0), sleep(9)}},
-		{"a wait behind output", false, false, []homeproxy.Request{poll, held, poll}},
-		{"a file that lacks held bytes", false, false, []homeproxy.Request{request(abi.SysWrite, log, "x"), request(fstat, input, ""), request(fstat, log, "")}},
-		{"an open behind a held close", false, false, []homeproxy.Request{request(abi.SysClose, input, ""), request(abi.SysOpenat, 0, "")}},
-		{"a flag behind a held write", false, false, []homeproxy.Request{request(abi.SysWrite, log, "x"), stat("/proc/self/statm"), stat("/tmp/flag")}},
-		{"a position behind a held write", false, false, []homeproxy.Request{request(abi.SysWrite, log, "x"), stat("/proc/self/fdinfo/1")}},
-		{"a futex wake", false, false, []homeproxy.Request{futex(1)}},
-		{"a futex wait, which consumes a wake", false, false, []homeproxy.Request{futex(0)}},
-		{"fsync", false, false, []homeproxy.Request{request(abi.SysWrite, log, "x"), request(abi.SysFsync, log, "")}},
+		{"a write to a file", false, []homeproxy.Request{request(abi.SysWrite, log, "x")}},
+		{"a write to a file that it has just opened", false, []homeproxy.Request{open, request(abi.SysWrite, 5, "x")}},
+		{"a write to a pipe", false, []homeproxy.Request{request(abi.SysWrite, pipe, "x")}},
+		{"a line on a terminal", false, []homeproxy.Request{request(abi.SysWrite, terminal, "x")}},
+		{"a write to a socket", false, []homeproxy.Request{request(abi.SysWrite, socket, "x")}},
+		{"a truncation", false, []homeproxy.Request{request(abi.SysFtruncate, log, "")}},
+		{"an open that truncates", false, []homeproxy.Request{open, named(abi.SysOpenat, "/file", syscall.O_WRONLY|syscall.O_TRUNC)}},
+		{"a read of a pipe", false, []homeproxy.Request{request(abi.SysRead, input, ""), request(abi.SysRead, pipe, "")}},
+		{"a shared position", true, []homeproxy.Request{request(abi.SysRead, input, "")}},
+		{"the close of a descriptor of the copy", false, []homeproxy.Request{open, request(abi.SysClose, 5, ""), request(abi.SysClose, input, "")}},
+		{"a futex wake", false, []homeproxy.Request{futex(1)}},
+		{"a futex wait, which consumes a wake", false, []homeproxy.Request{futex(0)}},
+		{"fsync", false, []homeproxy.Request{request(abi.SysFsync, log, "")}},
 	} {
-		h := &home{Ledger: New(c.strict), w: newWorld()}
+		h := &home{Ledger: New(), w: newWorld()}
 		h.w.shared = c.shared
 		for i, r := range c.calls {
 			if passes := h.call(r); passes != (i < len(c.calls)-1) {
@@ -290,34 +264,26 @@ func TestWhatNeedsACopy(t *testing.T) {
 	}
 }
 
-func TestNoWriteOvertakesHeldOutput(t *testing.T) {
-	h := &home{Ledger: New(false), w: newWorld()}
-	for _, fd := range []int32{terminal, log, pipe, terminal, log} {
-		h.call(request(abi.SysWrite, fd, "x"))
+func TestThreadOfTheCopyOutlivesItsExit(t *testing.T) {
+	h := &home{Ledger: New(), w: newWorld()}
+	exits := func(tid id.HomePID) bool {
+		return h.Sort(Call{TID: tid, Request: homeproxy.Request{Nr: abi.SysExit}}, h.w).Action == Make
 	}
-	if f := h.w.files; f[4] != "x" || f[2] != "" || f[3] != "" {
-		t.Errorf("before the copy the files are %v", f)
+	h.Born(9)
+	if !exits(9) {
+		t.Error("a thread that no copy has cannot end")
 	}
-	if h.commit(h.takeCut()); h.w.files[4] != "xx" || h.w.files[2] != "xx" || h.w.files[3] != "x" {
-		t.Errorf("after the copy the files are %v", h.w.files)
+	early := h.takeCut()
+	if exits(8) || h.call(named(abi.SysNewfstatat, "/proc/self/task", 0)) || !h.call(named(abi.SysNewfstatat, "/file", 0)) {
+		t.Error("a thread of the copy ends, shows in /proc, or delays a look at another file")
 	}
-}
-
-func TestNoWatchedCloseOvertakesHeldOutput(t *testing.T) {
-	const fd = 5
-	for _, watched := range []bool{false, true} {
-		h := &home{Ledger: New(false), w: newWorld()}
-		if h.call(request(abi.SysOpenat, 1, "")); watched {
-			h.w.watched = InCloseWrite
-		}
-		h.call(request(abi.SysWrite, pipe, "x"))
-		h.call(request(abi.SysClose, fd, ""))
-		if _, open := h.w.fds[fd]; open != watched {
-			t.Errorf("watched: %v; still open before the copy: %v", watched, open)
-		}
-		if h.commit(h.takeCut()); h.w.fds[fd] != (opened{}) {
-			t.Errorf("watched: %v; the file is open after the copy", watched)
-		}
+	h.commit(early)
+	if exits(8) {
+		t.Error("a thread ends although it is in the new copy too")
+	}
+	h.commit(h.takeCut())
+	if !exits(8) || h.HasEndedThreads() {
+		t.Error("a thread that the copy lacks does not end")
 	}
 }
 
@@ -329,79 +295,12 @@ func TestWatchedCallsAreEffects(t *testing.T) {
 		InOpen | InCloseNoWrite: request(abi.SysOpenat, 1, ""), InOpen | InCloseWrite: toWrite, InAccess: request(abi.SysRead, input, ""),
 	} {
 		for _, watched := range []Event{InAccess, InCloseWrite, InCloseNoWrite, InOpen} {
-			h := &home{Ledger: New(false), w: newWorld()}
+			h := &home{Ledger: New(), w: newWorld()}
 			h.w.watched = watched
 			waits := !h.call(r)
 			if waits != (events&watched != 0) {
 				t.Errorf("events %#x, watched %#x: it waits for a copy: %t", events, watched, waits)
 			}
-		}
-	}
-}
-
-func TestWhichWritesAreHeld(t *testing.T) {
-	for name, c := range map[string]struct {
-		file opened
-		text string
-		held bool
-	}{
-		"an append to a disk":         {opened{Disk, 2, 0}, "", true},
-		"an overwrite on a disk":      {opened{Disk, 2, 0}, "old", true},
-		"an append to a server":       {opened{Served, 2, 3}, "old", true},
-		"O_APPEND on a server":        {opened{Served, result, 0}, "old", true},
-		"an overwrite on a server":    {opened{Served, 2, 0}, "old", false},
-		"an empty file of a server":   {opened{Served, 2, 0}, "", false},
-		"a file that may be of sysfs": {opened{Seekable, 2, 3}, "old", false},
-	} {
-		h := &home{Ledger: New(false), w: newWorld()}
-		h.w.fds[log], h.w.files[c.file.inode] = c.file, c.text
-		if held := h.call(request(abi.SysWrite, log, "x")); held != c.held || h.w.files[c.file.inode] != c.text {
-			t.Errorf("%s: held: %t; the file has %q", name, held, h.w.files[c.file.inode])
-		}
-		if held := h.call(request(abi.SysClose, log, "")); held != (c.file.kind == Disk) {
-			t.Errorf("%s: the close is held: %t", name, held)
-		}
-	}
-}
-
-// uncertain is a world whose free space is not known.
-type uncertain struct{ *world }
-
-func (uncertain) Room(int32, Descriptor) int { return 0 }
-
-func TestCloseWaitsForWritesThatMayFail(t *testing.T) {
-	h := &home{Ledger: New(false), w: newWorld()}
-	h.call(request(abi.SysWrite, log, "x"))
-	if v := h.Sort(Call{Seq: 9, Request: request(abi.SysClose, log, "")}, uncertain{h.w}); v.Action != Effect {
-		t.Errorf("the close gets %+v", v)
-	}
-}
-
-func TestCloseThatUnlocksIsNotHeld(t *testing.T) {
-	for _, fd := range []int32{input, log} {
-		h := &home{Ledger: New(false), w: newWorld()}
-		if h.w.locked = true; h.call(request(abi.SysClose, fd, "")) {
-			t.Errorf("the close of descriptor %d forces no copy", fd)
-		}
-	}
-}
-
-// TestAnswerToASignalIsHeld: the sender may wait for that line, and a takeover would merge its next signal.
-func TestAnswerToASignalIsHeld(t *testing.T) {
-	for copies := range 2 { // after a copy the signal may still be pending
-		h := &home{Ledger: New(false), w: newWorld()}
-		if h.add(Entry{Kind: Signal, Seq: 1}); !h.WantsCopy() {
-			t.Error("a signal asks for no copy")
-		}
-		for range copies {
-			h.commit(h.takeCut())
-		}
-		if h.call(request(abi.SysWrite, terminal, "a")); h.w.files[4] != "" {
-			t.Errorf("after %d copies the answer appears at once", copies)
-		}
-		h.commit(h.takeCut())
-		if h.call(request(abi.SysWrite, terminal, "b")); h.w.files[4] != "ab" || h.WantsCopy() {
-			t.Errorf("later the terminal has %q; a copy is wanted: %t", h.w.files[4], h.WantsCopy())
 		}
 	}
 }
@@ -413,7 +312,7 @@ func (b buffer) WriteMemory(a mem.Addr, p []byte) (int, error) { return copy(b[a
 
 func TestResumeGivesResultsAndSignals(t *testing.T) {
 	const at, usr1 = 4 * mem.PageSize, 10
-	l, m := New(false), make(buffer, 2*at)
+	l, m := New(), make(buffer, 2*at)
 	var p image.Process
 	for i, ret := range []int64{2, -abi.ERestartSys} {
 		th := image.Thread{TID: id.HomePID(7 + i)}
@@ -432,8 +331,7 @@ func TestResumeGivesResultsAndSignals(t *testing.T) {
 	for _, e := range l.Unheard(1) { // the copy of this cut never arrives
 		l.Add(e)
 	}
-	take := Takeover{Kept: l.Kept()}
-	take.Signals, take.Returned = l.Signals()
+	take := Takeover{Kept: l.Kept(), Signals: l.Signals()}
 	if err := take.Resume(&p, m); err != nil {
 		t.Fatal(err)
 	}
@@ -448,11 +346,11 @@ func TestResumeGivesResultsAndSignals(t *testing.T) {
 // A process can write to its own journal.
 func FuzzEntries(f *testing.F) {
 	req := homeproxy.AppendRequest(nil, homeproxy.Request{Nr: abi.SysWritev, Args: [6]uint64{1, 8, 1}, In: []homeproxy.Blob{{Addr: 8, Data: make([]byte, 16)}}})
-	f.Add(Entry{Kind: Held, Data: []byte("x")}.Encode(), Entry{Kind: Made, N: 1}.Encode())
-	f.Add(Entry{Kind: Appends, N: 3}.Encode(), Entry{Kind: Ended}.Encode())
+	f.Add(Entry{Kind: Looks, Data: []byte("x")}.Encode(), Entry{Kind: Cut}.Encode())
+	f.Add(Entry{Kind: Opens}.Encode(), Entry{Kind: Ended}.Encode())
 	f.Add(Entry{Kind: Acts, Data: req}.Encode(), Entry{Kind: Ended, Data: homeproxy.AppendResult(nil, homeproxy.Result{})}.Encode())
 	f.Fuzz(func(t *testing.T, a, b []byte) {
-		l, w := New(false), newWorld()
+		l, w := New(), newWorld()
 		for _, record := range [][]byte{a, b} {
 			e, err := Decode(record)
 			if err != nil {
@@ -466,8 +364,7 @@ func FuzzEntries(f *testing.F) {
 				l.Sort(Call{Request: r}, w)
 			}
 		}
-		take := Takeover{Undo: l.Undo(w), Kept: l.Kept()}
-		take.Signals, take.Returned = l.Signals()
+		take := Takeover{Steps: l.Undo(), Kept: l.Kept(), Signals: l.Signals()}
 		_ = take.Resume(&image.Process{Threads: make([]image.Thread, 1)}, unreadable{})
 	})
 }
@@ -477,23 +374,12 @@ type unreadable struct{}
 func (unreadable) ReadMemory(mem.Addr, []byte) (int, error)  { return 0, homeproxy.ErrMalformed }
 func (unreadable) WriteMemory(mem.Addr, []byte) (int, error) { return 0, homeproxy.ErrMalformed }
 
-func TestNoMmapOvertakesHeldMunmap(t *testing.T) {
-	h := &home{Ledger: New(false), w: newWorld()}
-	mmap := Call{Request: homeproxy.Request{Nr: abi.SysMmap}}
-	if !h.call(homeproxy.Request{Nr: abi.SysMunmap}) || !h.Disturbs(mmap) {
-		t.Error("an mmap may pass a munmap that would remove its mapping")
-	}
-	if h.commit(h.takeCut()); h.Disturbs(mmap) {
-		t.Error("an mmap still waits after the munmap")
-	}
-}
-
 // TestCarried: the outcomes of a call that lasts are kept once, whether the next copy is completed or not,
 // and wherever an agent dies while it repeats them.
 func TestCarried(t *testing.T) {
 	want := []Outcome{{1, []byte("first"), []byte("piece")}, {2, []byte("second"), []byte("rest")}}
 	for repeated := range len(want) + 1 {
-		h := &home{Ledger: New(false)}
+		h := &home{Ledger: New()}
 		h.add(Entry{Kind: Acts, TID: 7, Seq: 1, Data: want[0].Request}, Entry{Kind: Ended, TID: 7, Seq: 1, Data: want[0].Result},
 			Entry{Kind: Acts, TID: 7, Seq: 2, Data: want[1].Request})
 		if _, ok := h.Carried([]id.HomePID{7, 8}); ok || !h.Lasts(7, 2) || h.Lasts(7, 1) || h.Lasts(8, 2) {
@@ -514,19 +400,5 @@ func TestCarried(t *testing.T) {
 	}
 }
 
-func (*world) Peek(int32, int, int) Peeked { return Peeked{} }
-func (*world) Private(int32) bool          { return false }
-func (*world) Twins(int32) []int32         { return nil }
-
-// A line that announces a new handler must not appear before a copy has that handler.
-func TestLineAfterNewHandler(t *testing.T) {
-	h := &home{Ledger: New(false), w: newWorld()}
-	h.add(h.SortSwap().Entries...)
-	if h.call(request(abi.SysWrite, terminal, "x")); h.w.files[4] != "" {
-		t.Error("the line appears before the copy")
-	}
-	h.commit(h.takeCut())
-	if h.call(request(abi.SysWrite, terminal, "y")); h.w.files[4] != "xy" {
-		t.Errorf("after the copy the terminal has %q", h.w.files[4])
-	}
-}
+func (*world) Private(int32) bool  { return false }
+func (*world) Twins(int32) []int32 { return nil }

@@ -35,7 +35,7 @@ func (l *Ledger) sortDup(c Call, from Descriptor, p Process) Verdict {
 	plain := func(x int32, d Descriptor) bool {
 		return d.Type == Disk && !p.Unlocks(x, d) || d.Type == Empty || d.Type == Terminal || d.Type == Pipe && d.Writes
 	}
-	if l.roles[fd] == steady || !l.isQuiet(fd) || l.HoldsFor(old.File) || !stays(c.fd()) || !plain(fd, old) || !plain(c.fd(), from) {
+	if l.roles[fd] == steady || !l.isQuiet(fd) || !stays(c.fd()) || !plain(fd, old) || !plain(c.fd(), from) {
 		return Verdict{}
 	}
 	twins := p.Twins(fd)
@@ -52,7 +52,7 @@ func (l *Ledger) sortDup(c Call, from Descriptor, p Process) Verdict {
 
 // isQuiet reports whether fd is as old as the last cut, and no call is about to change it.
 func (l *Ledger) isQuiet(fd int32) bool {
-	return !l.since.opened[fd] && !l.closing[fd] && !l.isInUse(fd) && !l.isBeingReplaced(fd)
+	return !l.since.opened[fd] && !l.isInUse(fd) && !l.isBeingReplaced(fd)
 }
 
 // isBeingReplaced reports whether a dup2 onto fd is in progress. A call on fd could reach either file then.
@@ -66,7 +66,7 @@ func (l *Ledger) isBeingReplaced(fd int32) bool {
 }
 
 // undoDups returns the calls that undo the Dups entries. It also returns the entries, with steady
-// descriptors in place of replaced ones in those of the kinds Moves and Shows.
+// descriptors in place of replaced ones in those of the kind Moves.
 func undoDups(entries []Entry) (steps []Step, renamed []Entry) {
 	same, began := map[int32]int32{}, map[id.HomePID]Entry{} // same has a steady descriptor for each replaced one
 	for _, e := range entries {
@@ -81,7 +81,7 @@ func undoDups(entries []Entry) (steps []Step, renamed []Entry) {
 			began[e.TID] = e
 		case e.Kind == Ended && began[e.TID].Seq == e.Seq && e.N >= 0:
 			same[began[e.TID].FD] = began[e.TID].source()
-		case ok && (e.Kind == Moves || e.Kind == Shows):
+		case ok && e.Kind == Moves:
 			e.FD = other
 		}
 		renamed = append(renamed, e)

@@ -14,11 +14,10 @@ import (
 
 // Takeover has all that the copy lacks.
 type Takeover struct {
-	Undo
-	Kept     map[id.HomePID][]Outcome
-	Signals  []Entry
-	Returned [][]byte
-	Inputs   []Entry // see Ledger.Inputs
+	Steps   []Step // see Ledger.Undo
+	Kept    map[id.HomePID][]Outcome
+	Signals []Entry
+	Inputs  []Entry // see Ledger.Inputs
 	// Diverged has the threads of the shadow that have made a call which the copy does not know. Their
 	// kernel can no longer continue an interrupted sleep.
 	Diverged map[id.HomePID]bool
@@ -33,13 +32,6 @@ func (t *Takeover) Resume(p *image.Process, m homeproxy.Memory) (err error) {
 		if int64(th.Regs.RAX) == -abi.ERestartBlock && th.Regs.OrigRAX != abi.NoCall && th.Until == 0 && (t.Diverged[th.TID] || len(t.Signals) > 0) {
 			th.Regs.RAX = ^uint64(abi.ERestartNoHnd - 1)
 		}
-	}
-	for _, si := range t.Returned {
-		lists := []*[]abi.Siginfo{&p.Pending}
-		for i := range p.Threads {
-			lists = append(lists, &p.Threads[i].Pending)
-		}
-		removeOne(lists, si)
 	}
 	for _, e := range t.Signals {
 		var si abi.Siginfo
@@ -103,17 +95,6 @@ func threadOf(p *image.Process, tid id.HomePID) *image.Thread {
 		}
 	}
 	return nil
-}
-
-func removeOne(lists []*[]abi.Siginfo, si []byte) {
-	for _, list := range lists {
-		for i, x := range *list {
-			if string(x[:]) == string(si) {
-				*list = append((*list)[:i], (*list)[i+1:]...)
-				return
-			}
-		}
-	}
 }
 
 // replay ends the call at which th stands, as far as home has made it.

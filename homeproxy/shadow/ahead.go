@@ -41,7 +41,7 @@ func (s *Shadow) AwaitFreeing() {
 // AwaitIdle waits until a thread is idle, and none frees memory.
 func (s *Shadow) AwaitIdle(ctx context.Context) error {
 	return s.await(ctx, func() bool {
-		return !s.machine.Frees() && slices.ContainsFunc(slices.Collect(maps.Keys(s.slots)), s.machine.IsIdle)
+		return !s.machine.Frees() && s.machine.HasFreeThread()
 	})
 }
 

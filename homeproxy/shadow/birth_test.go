@@ -51,17 +51,6 @@ func TestSlotOfCloneInProgress(t *testing.T) {
 	}
 }
 
-// TestForkOfAnOlderHost: a host of release 0235e809 asks for a process. Home declines, also a repeated request.
-func TestForkOfAnOlderHost(t *testing.T) {
-	s, out, _ := unparked()
-	for range 2 {
-		s.machine.Call(out, onlyThread, 1, homeproxy.Request{Nr: abi.SysClone, Args: [6]uint64{abi.SIGCHLD}}, false)
-	}
-	if len(out.told) != 2 || out.told[0].Ret != homeproxy.Unserved || out.told[1].Ret != homeproxy.Unserved || s.slots[onlyThread].Req != 0 {
-		t.Errorf("results %+v, %d calls made", out.told, s.slots[onlyThread].Req)
-	}
-}
-
 // TestSerialNumbersDisagree: a call under a number that home has passed is not made. It gets an error,
 // and the log says why. No thread waits for the answer to an owed write, so the process keeps that error.
 func TestSerialNumbersDisagree(t *testing.T) {

@@ -3,31 +3,22 @@ package shadow
 import (
 	"context"
 	"fmt"
-	"time"
 
-	"mosix/homeproxy"
 	"mosix/homeproxy/homeend"
 	"mosix/homeproxy/ledger"
 	"mosix/internal/abi"
 	"mosix/internal/fault"
-	"mosix/internal/region"
-	"mosix/internal/stub"
-	"mosix/internal/tracer"
 	"mosix/migrator/store"
 )
 
-// NoOutbox is the fault point at which an error lets a call pass without a copy. A test of takeovers
+// NoCopy is the fault point at which an error lets a call pass without a copy. A test of takeovers
 // that still passes does not test them.
-var NoOutbox = fault.Register("outbox-off")
+var NoCopy = fault.Register("effect-without-copy")
 
-// heldSlot returns the slot whose data area takes the bytes of held calls. Only the thread of a latch runs in it.
-func heldSlot(g *region.Region) int { return g.Slots - 1 }
-
-// Fault points before and after the result of an effect is recorded, and before a held call is recorded as made.
+// Fault points before and after the result of an effect is recorded.
 var (
 	beforeResult = fault.Register("store-before-result")
 	afterResult  = fault.Register("store-after-result")
-	afterHeld    = fault.Register("store-after-output")
 )
 
 // journal implements homeend.Store.
@@ -37,10 +28,8 @@ type journal struct {
 }
 
 func (j journal) Append(e ledger.Entry) error {
-	if e.Kind == ledger.Made {
-		_ = afterHeld.Hit() // tests inject only crashes here
-	} else if e.Kind == ledger.Ended && len(e.Data) > 0 {
-		_ = beforeResult.Hit() // here too
+	if e.Kind == ledger.Ended && len(e.Data) > 0 {
+		_ = beforeResult.Hit() // tests inject only crashes here
 		defer func() { _ = afterResult.Hit() }()
 	}
 	return j.Journal.Append(e.Encode())
@@ -49,16 +38,15 @@ func (j journal) Append(e ledger.Entry) error {
 func (j journal) Take() error { return j.s.store.Take() }
 
 func (j journal) IsValid() bool {
-	phase, _, _ := j.s.store.Current()
+	phase, _ := j.s.store.Current()
 	return phase == store.Keeping || phase == store.Taking
 }
 
-func (j journal) GiveUp(why error) {
+func (j journal) Failed(why error) { go j.s.OnDoubt(why) }
+
+func (j journal) GiveUp() {
 	if err := j.s.store.End(); err != nil {
 		j.s.log.Error("cannot free the copy of a process", "process", j.s.Process, "err", err)
-	}
-	if why != nil {
-		go j.s.OnDoubt(why)
 	}
 }
 
@@ -74,11 +62,11 @@ func (s *Shadow) Protect(st *store.Store) error {
 	if err != nil {
 		return fmt.Errorf("read the calls of %v since its copy: %w", s.Process, err)
 	}
-	_, strict, c := st.Current()
+	_, c := st.Current()
 	s.mu.Lock()
 	defer s.unlock()
 	s.store = st
-	s.machine.Protect(journal{calls, s}, homeend.Copy{Number: c.Number, Cut: c.Cut, Serial: c.Serial}, strict, entries)
+	s.machine.Protect(journal{calls, s}, homeend.Copy{Number: c.Number, Cut: c.Cut, Serial: c.Serial}, entries)
 	return nil
 }
 
@@ -89,53 +77,13 @@ func (s *Shadow) Commit(c store.Copy) error {
 	if s.closed {
 		return ErrEnded
 	}
-	s.kernel.copied = true
 	return s.machine.Commit(homeend.Copy{Number: c.Number, Cut: c.Cut, Serial: c.Serial})
-}
-
-// Output implements homeend.Thread.
-func (sl *slot) Output(e ledger.Entry) homeend.Work {
-	g, j := sl.s.Region, sl.own(tracer.NewCall(uint64(e.Nr), uint64(e.FD), uint64(e.N)))
-	switch e.Nr {
-	case abi.SysMunmap:
-		sl.s.planUnmap(j, []homeproxy.Blob{{Data: e.Data}})
-	case abi.SysRtSigaction:
-		sl.s.mirror(heldSlot(g), j, homeproxy.Request{Nr: e.Nr, Args: j.plan.Args, In: []homeproxy.Blob{{Data: e.Data}}})
-		j.onFile, sl.job = true, j
-		return j
-	case abi.SysWrite, abi.SysPwrite64, abi.SysRead:
-		j.marked = e.IsOutput()
-		copy(g.SlotData(heldSlot(g)), e.Data)
-		j.plan.Args = [6]uint64{uint64(e.FD), uint64(g.SlotAddr(heldSlot(g)) + stub.SlotDataOff), uint64(len(e.Data)), uint64(e.N)}
-	}
-	if e.IsInput() {
-		j.plan.Args[2] = uint64(sl.s.kernel.unreadOf(e))
-	}
-	j.Owed, j.onFile, j.started, sl.job = !isChannel(e), e.NeverWaits(), time.Now(), j
-	j.then = func(int64) (res homeproxy.Result, ok bool) {
-		res.Ret = sl.Ret
-		j.keepError(&res.Ret)
-		return res, true
-	}
-	return j
-}
-
-// AwaitOutbox waits until the held calls that are due are made.
-func (s *Shadow) AwaitOutbox(ctx context.Context) error {
-	s.Step(func(m *homeend.Machine) { m.Hurry(1) })
-	defer s.Step(func(m *homeend.Machine) { m.Hurry(-1) })
-	return s.await(ctx, func() bool { return !s.machine.HasDue() })
-}
-
-// AwaitRelays waits until the agent has made all writes that it has taken from the outbox.
-func (s *Shadow) AwaitRelays(ctx context.Context) error {
-	return s.await(ctx, func() bool { return len(s.kernel.relays) == 0 })
 }
 
 // Settle waits until the machine is settled, and returns all that the copy lacks.
 func (s *Shadow) Settle(ctx context.Context) (t *ledger.Takeover, err error) {
 	err = s.await(ctx, func() bool {
-		if s.machine.IsSettled() && len(s.kernel.relays) == 0 {
+		if s.machine.IsSettled() {
 			t = s.machine.Settle()
 		}
 		return t != nil

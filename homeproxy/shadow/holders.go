@@ -2,8 +2,6 @@ package shadow
 
 import (
 	"os"
-	"slices"
-	"strings"
 	"time"
 
 	"mosix/homeproxy"
@@ -17,24 +15,23 @@ import (
 // mostSurveyed limits them: each is compared with every descriptor that has the same inode, as all eventfds have.
 const mostSurveyed = 64
 
-// survey returns the answer of isOnlyReader for fd, and notes that of Alone. It also notes which other descriptors
-// are alone, unless a call may be changing them. ok is false while a socket may hide one of them.
-func (ds *descriptors) survey(fd int32) (onlyReader, ok bool) {
+// survey notes the answer of Alone for fd, unless a socket may hide a descriptor. It also notes which other
+// descriptors are alone, unless a call may be changing them.
+func (ds *descriptors) survey(fd int32) {
 	if sharers.ParentShares(ds.s.PID, int(fd)) { // as in a pool, whose other workers wait for this call
 		ds.alone[fd] = false
-		return false, true
+		return
 	}
 	began := time.Now()
 	if began.Before(ds.flying) {
-		return false, false
+		return
 	}
 	pid := ds.s.PID
 	opens := ds.openFiles(fd)
-	pipe := ds.pipeOf(fd)
-	found := sharers.Find(sharers.Query{Targets: append(opens, pipe), Skip: []int{os.Getpid()}, Origin: pid})
+	found := sharers.Find(sharers.Query{Targets: opens, Skip: []int{os.Getpid()}, Origin: pid})
 	if found.Hidden {
 		ds.flying = time.Now().Add(10 * time.Since(began))
-		return false, false
+		return
 	}
 	isForeign := func(u sharers.Use) bool { return u.PID != pid || u.Way == sharers.Parked }
 	ds.alone[fd] = false
@@ -45,13 +42,6 @@ func (ds *descriptors) survey(fd int32) (onlyReader, ok bool) {
 			ds.alone[n] = true
 		}
 	}
-	_, rivals := found.Answer(len(opens), func(u sharers.Use) bool {
-		if u.PID == pid {
-			return u.FD != int(fd)
-		}
-		return u.Reads
-	})
-	return rivals == sharers.Alone && pipe != sharers.Target{} && pipe == ds.pipeOf(fd), true
 }
 
 // openFiles returns the open files that a survey for the descriptor asked examines.
@@ -68,26 +58,6 @@ func (ds *descriptors) openFiles(asked int32) (targets []sharers.Target) {
 		}
 	}
 	return targets
-}
-
-// pipeOf returns the pipe of fd with both of its ends. It is zero for any other file, also for a FIFO.
-func (ds *descriptors) pipeOf(fd int32) sharers.Target {
-	link, _ := os.Readlink(ds.path(fd)) // empty if fd is closed
-	if !strings.HasPrefix(link, "pipe:") {
-		return sharers.Target{}
-	}
-	return sharers.Target{File: sharers.FileAt(ds.path(fd))}
-}
-
-// pipeWriters returns the processes that have the writing end of the pipe fd.
-func (ds *descriptors) pipeWriters(fd int32) (pids []int) {
-	found := sharers.Find(sharers.Query{Targets: []sharers.Target{ds.pipeOf(fd)}, Skip: []int{os.Getpid()}, Rough: true})
-	for _, u := range found.Uses[0] {
-		if u.Way == sharers.Opened && !u.Reads && !slices.Contains(pids, u.PID) {
-			pids = append(pids, u.PID)
-		}
-	}
-	return pids
 }
 
 // areCalm reports whether all calls in progress leave the descriptors as they are. Forget has seen these calls already.
@@ -108,16 +78,4 @@ func (ds *descriptors) Alone(fd int32) bool {
 		ds.survey(fd)
 	}
 	return ds.alone[fd]
-}
-
-// isOnlyReader reports whether fd is the only descriptor that can read its pipe, and the only one of the
-// process for that pipe. A FIFO never is: any process could open it.
-func (ds *descriptors) isOnlyReader(fd int32) bool {
-	only, known := ds.onlyReader[fd]
-	if !known && !ds.passes {
-		if only, known = ds.survey(fd); known {
-			ds.onlyReader[fd] = only
-		}
-	}
-	return only
 }

@@ -1,11 +1,9 @@
 package shadow
 
 import (
-	"errors"
 	"os"
 	"os/exec"
 	"path/filepath"
-	"slices"
 	"testing"
 
 	"mosix/homeproxy"
@@ -35,48 +33,20 @@ func TestSurvey(t *testing.T) {
 		defer w[i].Close()
 	}
 	shared := v.open(os.O_CREATE)
-	other := holding(v, shared, v.open(0), w[0], r[1])
+	holding(v, shared, v.open(0), w[0], r[1])
 	pid := holding(v, shared, v.open(0), r[0], r[1], r[2], w[2])
 	s, _, _ := unparked()
 	s.PID = pid
 	ds := descriptors{s: s, alone: map[int32]bool{}}
-	for fd, want := range map[int32]struct {
-		alone, onlyReader bool
-		writers           []int
-	}{3: {}, 4: {alone: true}, 5: {true, true, []int{other}}, 6: {}, 7: {true, false, []int{pid}}} {
-		var onlyReader bool
-		wait.For(t, "no other test hides descriptors in a socket", func() (ok bool) {
-			onlyReader, ok = ds.survey(fd)
-			return ok
+	for fd, want := range map[int32]bool{3: false, 4: true, 5: true, 6: false, 7: true} {
+		wait.For(t, "no other test hides descriptors in a socket", func() bool {
+			ds.survey(fd)
+			_, known := ds.alone[fd]
+			return known
 		})
-		writers := ds.pipeWriters(fd)
-		if ds.alone[fd] != want.alone || onlyReader != want.onlyReader || !slices.Equal(writers, want.writers) {
-			t.Errorf("descriptor %d: alone %v, only reader %v, writers %v; want %+v", fd, ds.alone[fd], onlyReader, writers, want)
+		if ds.alone[fd] != want {
+			t.Errorf("descriptor %d is alone: %v", fd, ds.alone[fd])
 		}
-	}
-}
-
-// TestLaterReader: a survey for one pipe must not answer for another one, which can still get a second reader.
-func TestLaterReader(t *testing.T) {
-	feature.Need(t, feature.TraceOthers, feature.Kcmp, feature.Pidfd)
-	v := viewed{t, ""}
-	var r [2]*os.File
-	for i := range r {
-		end, w, err := os.Pipe()
-		v.must(errors.Join(err, w.Close()))
-		defer end.Close()
-		r[i] = end
-	}
-	s, _, _ := unparked()
-	ds := descriptors{s: s, alone: map[int32]bool{}, onlyReader: map[int32]bool{}}
-	s.PID = holding(v, r[0], r[1])
-	// Another test may have descriptors in a socket.
-	wait.For(t, "the first pipe has one reader", func() bool {
-		clear(ds.onlyReader)
-		return ds.isOnlyReader(3)
-	})
-	if holding(v, r[1]); ds.isOnlyReader(4) {
-		t.Error("the second reader of the other pipe is missed")
 	}
 }
 

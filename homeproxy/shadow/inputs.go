@@ -9,41 +9,43 @@ import (
 	"syscall"
 	"time"
 
+	"mosix/homeproxy"
 	"mosix/homeproxy/homeend"
 	"mosix/homeproxy/ledger"
 	"mosix/internal/kern"
 	"mosix/internal/procfs"
 )
 
-// inputWatch asks for a copy when a file changes that the guest has read since its last one. It compares attributes
-// by path: inotify would need a watch for each file and for each directory above it.
+// inputWatch asks for a copy when a file changes at which the guest has looked since its last one. It compares
+// attributes by path: inotify would need a watch for each file and for each directory above it.
 type inputWatch struct {
-	runs    bool
-	pause   time.Duration // before the next comparison, if that is more than inputsEvery
-	changed time.Time     // when the last change was found
+	runs  bool
+	pause time.Duration // before the next comparison, if that is more than inputsEvery
 }
 
-const (
-	inputsEvery = 500 * time.Millisecond
-	// restlessTime is how soon after a change the next one no longer hurries. A guest may follow a growing log.
-	restlessTime = 30 * time.Second
-)
+const inputsEvery = 500 * time.Millisecond
 
-// Locate implements ledger.Process. The name may lead through a symbolic link, which can change too.
-func (ds *descriptors) Locate(fd int32, d ledger.Descriptor, name []byte) []byte {
-	resolved, _ := os.Readlink(ds.path(fd)) // empty if fd is closed
-	named := string(bytes.TrimRight(name, "\x00"))
-	if !strings.HasPrefix(named, "/") {
-		cwd, _ := os.Readlink(procfs.Default.Path(ds.s.PID, "cwd")) // empty if the process has ended
-		named = cwd + "/" + named
+// Locate implements ledger.Process. The path may lead through symbolic links, which can change too.
+func (ds *descriptors) Locate(c ledger.Call) string {
+	dir, name, _ := homeproxy.Named(c.Request)
+	name, _, _ = bytes.Cut(name, []byte{0})
+	path := string(name)
+	if path == "" || path[0] == '/' {
+		return path
 	}
-	if named != resolved && d.Type == ledger.Disk && ds.Find([]byte(named)).File == d.File {
-		return []byte(named)
+	start, err := os.Readlink(startOf(int(c.TID), dir, path))
+	if err != nil || strings.HasSuffix(start, " (deleted)") {
+		return ""
 	}
-	return []byte(resolved)
+	root, _ := os.Readlink(procfs.Default.Path(int(c.TID), "root")) // empty if the process has ended
+	start, inside := strings.CutPrefix(start, strings.TrimSuffix(root, "/"))
+	if !inside {
+		return ""
+	}
+	return strings.TrimSuffix(start, "/") + "/" + path
 }
 
-// watchInputsLocked plans the next comparison, if the guest has read a file.
+// watchInputsLocked plans the next comparison, if the guest has looked at a file.
 func (s *Shadow) watchInputsLocked() {
 	all, _ := s.machine.Inputs()
 	if len(all) > 0 && !s.inputs.runs {
@@ -56,54 +58,54 @@ func (s *Shadow) compareInputs() {
 	s.mu.Lock()
 	all, cut := s.machine.Inputs()
 	s.mu.Unlock()
-	changed := slices.ContainsFunc(all, func(e ledger.Entry) bool { return e.At >= cut && s.hasChanged(e) })
+	sinceCut := slices.DeleteFunc(slices.Clone(all), func(e ledger.Entry) bool { return e.At < cut })
+	changed := s.changedAmong(sinceCut)
 
 	s.mu.Lock()
 	defer s.unlock()
-	w := &s.inputs
-	w.runs = false
-	w.pause = time.Duration(len(all)) * time.Millisecond // a comparison takes a few µs for each file
+	s.inputs.runs = false
+	s.inputs.pause = time.Duration(len(all)) * time.Millisecond // a comparison takes a few µs for each file
 	_, lastCut := s.machine.Inputs()
-	if !changed || lastCut != cut {
-		return
+	if len(changed) > 0 && lastCut == cut {
+		s.machine.WantCopy(homeend.Urgent)
 	}
-	urgency := homeend.Urgent
-	if time.Since(w.changed) < restlessTime {
-		urgency = homeend.Soon
-	}
-	w.changed = time.Now()
-	s.machine.WantCopy(urgency)
 }
 
-// hasChanged compares the file of the Reads entry e. It may wait for a file server.
-func (s *Shadow) hasChanged(e ledger.Entry) bool {
-	path := s.kernel.path(e.FD)
-	if len(e.Data) > 0 {
-		path = procfs.Default.Path(s.PID, "root") + string(e.Data)
+// changedAmong returns the Looks entries whose files have changed. It may wait for a file server.
+func (s *Shadow) changedAmong(inputs []ledger.Entry) (changed []ledger.Entry) {
+	root, err := kern.Handle(procfs.Default.Path(s.PID, "root"))
+	if err != nil { // the process has ended
+		return nil
 	}
-	var f kern.FileFacts
-	err := procfs.Default.OrAsOwner(s.PID, func() (err error) {
-		f, err = kern.Cached(path)
-		return err
-	})
-	if err != nil && !errors.Is(err, os.ErrNotExist) && !errors.Is(err, syscall.ENOTDIR) {
-		return false
+	defer root.Close()
+	for _, e := range inputs {
+		var f kern.FileFacts
+		err := procfs.Default.OrAsOwner(s.PID, func() (err error) {
+			if len(e.Data) == 0 {
+				f, err = kern.Cached(s.kernel.path(e.FD))
+			} else {
+				f, err = kern.CachedInRoot(root, string(e.Data), e.Follows)
+			}
+			return err
+		})
+		known := err == nil || errors.Is(err, os.ErrNotExist) || errors.Is(err, syscall.ENOTDIR)
+		if known && e.Differs(ledger.Descriptor{File: fileIn(f), Size: int64(f.Size), Changed: f.Ctime}) {
+			changed = append(changed, e)
+		}
 	}
-	return e.Differs(ledger.Descriptor{File: fileIn(f), Size: int64(f.Size), Changed: f.Ctime})
+	return changed
 }
 
-// ChangedInputs returns the paths of the files among the Reads entries that have changed or gone.
+// ChangedInputs returns the paths of the files among the Looks entries that have changed, come or gone.
 func (s *Shadow) ChangedInputs(inputs []ledger.Entry) []string {
 	var paths []string
 	err := kern.InTime(kern.ServerTime, func() {
-		for _, e := range inputs {
+		for _, e := range s.changedAmong(inputs) {
 			path := string(e.Data)
 			if path == "" {
 				path, _ = os.Readlink(s.kernel.path(e.FD)) // a takeover needs the descriptor, so it is open
 			}
-			if s.hasChanged(e) {
-				paths = append(paths, path)
-			}
+			paths = append(paths, path)
 		}
 	})
 	if err != nil {

@@ -30,10 +30,7 @@ type job struct {
 	probes  *homeproxy.Request                       // the call whose file a probe looks at
 	touch   *burst.Touch
 	birth   *homeproxy.Birth
-	child   int   // slot index of the thread that a clone creates
-	onFile  bool  // it is a held call that never waits
-	marked  bool  // it is a held write: see writeMark
-	emptied int64 // for an fstat, see Machine.EmptiedAt
+	child   int // slot index of the thread that a clone creates
 	ask     *ticket
 	shares  uint64 // descriptions.age at the start; MaxUint64 if repeated
 }
@@ -63,7 +60,8 @@ func (j *job) Start() homeend.State {
 	}
 	if s.store != nil && len(j.plan.InPlace) > 0 { // the call overwrites pages of the copy
 		if err := s.store.Save(pageRanges(j.plan.InPlacePages()), true); err != nil {
-			s.machine.Release(err)
+			s.log.Warn("cannot save the pages that a system call overwrites: the process comes home", "process", s.Process, "err", err)
+			return homeend.Idle
 		}
 	}
 	for _, w := range j.plan.Writes {
@@ -75,9 +73,7 @@ func (j *job) Start() homeend.State {
 			return homeend.Idle
 		}
 	}
-	if j.marked {
-		s.written.set(s.PID)
-	}
+	s.useReserveLocked(j)
 	sl.issue(j.Seq, stub.Call{Nr: uint64(j.plan.Nr), Args: late.In(s.Region).Before(j.lateCall())}, j.masked)
 	return homeend.Calling
 }
@@ -109,6 +105,9 @@ func (j *job) Result() (res homeproxy.Result, ok bool) {
 			ret = -abi.ERestartNoHnd // Interrupt has ended the call, not a signal
 		}
 	}
+	if ret == -abi.ENOSPC && s.needsReserveLocked(j) {
+		ret = -abi.ERestartNoInt // the host repeats the write
+	}
 	kept := &sl.Saved // a repeated request gets the same answer
 	if atomic.LoadUint32(&sl.IsSaved) == 0 {
 		kept, sl.Ret, sl.Cut = &sl.Ret, ret, 0
@@ -131,9 +130,6 @@ func (j *job) Result() (res homeproxy.Result, ok bool) {
 		}
 		return b
 	})
-	if j.emptied != 0 && len(res.Out) == 1 {
-		homeproxy.ShowEmptied(res.Out[0].Data, j.emptied)
-	}
 	if s.Amend != nil {
 		s.Amend(j.Nr, j.Args, res.Ret, res.Out)
 	}
@@ -151,7 +147,7 @@ func (j *job) Complete(res *homeproxy.Result, used bool) {
 	if j.Nr == abi.SysSetrlimit || j.Nr == abi.SysPrlimit {
 		s.limits.Add(1)
 	} else if !row.MovesData() && homeproxy.ReachOf(j.Request) == homeproxy.ReachesWorld {
-		s.kernel.locks, s.kernel.links = nil, nil // another thread may have asked for them during this call
+		s.kernel.locks = nil // another thread may have asked for them during this call
 	}
 	if !used {
 		return

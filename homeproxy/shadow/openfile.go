@@ -46,10 +46,6 @@ func (s *Shadow) fileOfLocked(tid id.HomePID, j *job, ret int64) (*homeproxy.Fil
 	if is.Stat, err = kern.StatBytes(f); err != nil {
 		return nil, 0
 	}
-	emptied := s.machine.EmptiedAt(tid, fd)
-	if emptied != 0 {
-		homeproxy.ShowEmptied(is.Stat, emptied)
-	}
 	if homeproxy.Reads(j.Nr) && ret > 0 && ret < is.Size() { // a program seldom reads a file twice
 		s.looks.names.versions.assign(f, is)
 	}

@@ -25,14 +25,8 @@ func (sl *slot) Examine(c *homeend.Call) homeend.Nature {
 	switch s := sl.s; {
 	case !c.Owed && (s.viewsMemory(sl.tid, c.Request) || sl.needsOwnBuffer(c.Request)), limitsMemory(c.Request):
 		return homeend.OnlyAtHome
-	case s.readsRingLocked(c.Request), NoOutbox.Hit() != nil:
+	case s.readsRingLocked(c.Request), onlyLoads(c.Request), s.swapsHandlerLocked(c.Request), NoCopy.Hit() != nil:
 		return homeend.Harmless
-	case onlyLoads(c.Request):
-		return homeend.Loads
-	case s.swapsHandlerLocked(c.Request):
-		return homeend.Swaps
-	case s.disarmsLocked(c.Request):
-		return homeend.Disarms
 	}
 	return sl.s.natureOfSignal(sl.tid, c.Request)
 }
@@ -64,12 +58,13 @@ func (sl *slot) Plan(c *homeend.Call) (homeend.Work, bool) {
 	const closeRange, unshares = 436, 2
 	s, j := sl.s, &job{sl: sl, Call: *c, masked: homeproxy.Lookup(c.Nr).NeedsMask(c.Args), shares: ^uint64(0), started: time.Now()}
 	if c.Answered {
-		if j.plan.Nr, sl.job = abi.SysGetpid, j; c.Nr == abi.SysRead {
-			s.plan(sl, j, c.Request, false)
-		}
+		j.plan.Nr, sl.job = abi.SysGetpid, j
 		return j, false
 	}
 	if !c.Repeated {
+		if !c.Owed && !homeproxy.IsWrite(c.Nr) {
+			s.endRoomsLocked()
+		}
 		s.endBoostsForLocked(c.Request)
 		s.noteSignalFDLocked(c.Request)
 		s.sharesPositionLocked(c.Nr, c.Args)
@@ -80,16 +75,8 @@ func (sl *slot) Plan(c *homeend.Call) (homeend.Work, bool) {
 	} else if at := sl.Slot(); at.Busy && !at.Saved {
 		sl.job = j
 	}
-	if _, stats := homeproxy.StatBuffer(c.Nr, c.Args); stats && homeproxy.ReachOf(c.Request) == homeproxy.ReachesFile {
-		j.emptied = s.machine.EmptiedAt(sl.tid, int32(c.Args[0]))
-	}
 	s.plan(sl, j, c.Request, c.Restart && !c.Repeated)
 	return j, len(j.plan.InPlace) > 0
-}
-
-// Prepare implements homeend.Thread.
-func (sl *slot) Prepare(c *homeend.Call) bool {
-	return !sl.s.kernel.overtakesRelay(c.Request) && sl.s.hideLatchLocked(c.Request)
 }
 
 // Probe implements homeend.Thread.
@@ -103,31 +90,21 @@ func (sl *slot) Probe(c *homeend.Call) homeend.Work {
 	if j.plan.Writes = []homeproxy.Write{{Off: pathOff, Data: append(slices.Clip(path), 0)}}; !follows {
 		j.plan.Args[3] = atNoFollow
 	}
-	const basicStats = 0x7ff
-	args := [6]uint64{dir, at + pathOff, j.plan.Args[3], basicStats, at}
-	if homeproxy.Truncates(c.Request) && sl.s.allows(sysStatx, args) { // only statx names the mount
-		j.plan.Nr, j.plan.Args = sysStatx, args
-	}
 	return j
 }
 
 // Probed implements homeend.Thread.
 func (sl *slot) Probed() ledger.Descriptor {
 	switch {
-	case sl.Ret == 0 && sl.Nr == sysStatx:
-		facts := kern.FactsIn(sl.s.Region.SlotData(sl.i))
-		d := sl.s.kernel.describeTruncated(facts)
-		d.Watched = sl.s.kernel.isOpenWatched(int(sl.tid), *sl.job.probes, facts)
-		return d
 	case sl.Ret == 0:
-		stat := sl.s.Region.SlotData(sl.i)
-		d := sl.s.kernel.describeStat(stat)
-		d.Watched = sl.s.kernel.isOpenWatched(int(sl.tid), *sl.job.probes, identityIn(stat))
+		facts := kern.FactsInStat(sl.s.Region.SlotData(sl.i))
+		d := sl.s.kernel.describeProbed(facts)
+		d.Watched = sl.s.kernel.isOpenWatched(int(sl.tid), *sl.job.probes, facts)
 		return d
 	case sl.Ret == -abi.EINTR, abi.IsRestart(sl.Ret):
 		return ledger.Descriptor{}
 	}
-	return ledger.Descriptor{Type: ledger.Closed}
+	return ledger.Descriptor{Type: ledger.Closed, Missing: sl.Ret == -int64(syscall.ENOENT) || sl.Ret == -int64(syscall.ENOTDIR)}
 }
 
 // Block implements homeend.Thread.
@@ -252,10 +229,4 @@ func (s *Shadow) swapsHandlerLocked(req homeproxy.Request) bool {
 	sig, act, ok := actionIn(req)
 	old := s.actions[sig]
 	return ok && sig != abi.SIGCHLD && min(act.Handler, old.Handler) > abi.SigIgn && (act.Flags|old.Flags)&abi.SAResetHand == 0
-}
-
-// disarmsLocked reports whether req has the nature homeend.Disarms.
-func (s *Shadow) disarmsLocked(req homeproxy.Request) bool {
-	sig, act, ok := actionIn(req)
-	return ok && abi.AsksToEnd(sig) && act.Handler <= abi.SigIgn && s.actions[sig].Handler > abi.SigIgn && s.fds&abi.SigBit(sig) == 0
 }

@@ -12,7 +12,7 @@ import (
 )
 
 // roomOfLocked returns how many more bytes can be written to j's descriptor without an error, if
-// the host has asked and the write was complete. It returns 0 if the process could notice that a
+// the host has asked and the write was complete. That space is reserved. It returns 0 if the process could notice that a
 // later write is delayed. That is the case if the process shares its descriptor table, has mapped
 // the file, has RLIMIT_FSIZE set, or has a late error pending.
 func (s *Shadow) roomOfLocked(tid id.HomePID, j *job, ret int64) uint32 {
@@ -30,6 +30,9 @@ func (s *Shadow) roomOfLocked(tid id.HomePID, j *job, ret int64) uint32 {
 	defer f.Close()
 	room := kern.WriteRoom(f)
 	if room == 0 || s.limitsFiles() {
+		return 0
+	}
+	if facts, err := kern.CachedOf(f); err != nil || !s.reserveLocked(facts) {
 		return 0
 	}
 	return uint32(min(room, homeproxy.MaxData))

@@ -56,14 +56,13 @@ func (s *Shadow) dataAddr(sl *slot) mem.Addr { return s.Region.SlotAddr(sl.i) + 
 func (sl *slot) isBusy() bool { return atomic.LoadUint32(&sl.Done) != atomic.LoadUint32(&sl.Req) }
 
 func (sl *slot) Slot() homeend.Slot {
-	at := homeend.Slot{Busy: sl.isBusy(), Saved: atomic.LoadUint32(&sl.IsSaved) != 0, Count: atomic.LoadUint32(&sl.Req)}
+	at := homeend.Slot{Busy: sl.isBusy(), Saved: atomic.LoadUint32(&sl.IsSaved) != 0}
 	if at.Ret, at.Result = sl.Ret, sl.Ret; at.Saved {
 		at.Result = sl.Saved
 	}
 	if sl.Epoch == uint64(sl.s.Epoch) {
 		at.Seq = id.Seq(sl.Seq)
 	}
-	at.Unmaps = sl.Nr == abi.SysMunmap
 	return at
 }
 
@@ -84,8 +83,7 @@ func (sl *slot) Restore() {
 	atomic.StoreUint32(&sl.IsSaved, 0)
 }
 
-func (sl *slot) Answer(seq id.Seq, ret int64, input []byte) {
-	copy(sl.s.Region.SlotData(sl.i), input) // where homeproxy.Lay puts the buffer of a read
+func (sl *slot) Answer(seq id.Seq, ret int64) {
 	sl.Ret, sl.Cut, sl.OutLen = ret, 0, 0
 	atomic.StoreUint32(&sl.IsSaved, 0)
 	sl.Epoch, sl.Seq = uint64(sl.s.Epoch), uint64(seq)

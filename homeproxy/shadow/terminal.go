@@ -1,18 +1,17 @@
 package shadow
 
 import (
-	"os"
 	"time"
 
 	"mosix/homeproxy/ledger"
 	"mosix/internal/kern"
 )
 
-// tellTime is how long Tell waits for a terminal that is stopped.
+// tellTime is how long tellOn waits for a terminal that is stopped.
 const tellTime = 100 * time.Millisecond
 
-// Tell writes a line to the descriptor fd of the process, and reports whether that is a terminal.
-func (s *Shadow) Tell(fd int32, line string) bool {
+// tellOn writes a line to the descriptor fd of the process, and reports whether that is a terminal.
+func (s *Shadow) tellOn(fd int32, line string) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.closed || s.ended {
@@ -40,24 +39,6 @@ func (s *Shadow) Tell(fd int32, line string) bool {
 }
 
 // TellUser writes a line to the terminal of the process, if a standard descriptor is one.
-func (s *Shadow) TellUser(line string) { _ = s.Tell(2, line) || s.Tell(1, line) || s.Tell(0, line) }
-
-// complain writes a line to the standard error of the process, with its user's rights.
-func (s *Shadow) complain(line string) {
-	s.mu.Lock()
-	var f *os.File
-	if !s.closed && !s.ended {
-		f, _ = kern.PidfdGetfd(s.pidfd, 2, "descriptor of a shadow") // an event reports the line too
-	}
-	s.mu.Unlock()
-	if f == nil {
-		return
-	}
-	_ = kern.InTime(tellTime, func() { // its reader may have stalled
-		defer f.Close()
-		_ = asOwner(s.PID, func() error { // the disk may be full
-			_, err := f.WriteString(line + "\n")
-			return err
-		})
-	})
+func (s *Shadow) TellUser(line string) {
+	_ = s.tellOn(2, line) || s.tellOn(1, line) || s.tellOn(0, line)
 }

@@ -2,7 +2,6 @@ package shadow
 
 import (
 	"bytes"
-	"encoding/binary"
 	"os"
 	"path/filepath"
 	"strconv"
@@ -16,17 +15,15 @@ import (
 )
 
 // watches returns what other processes watch. Only a search of all processes finds that, so it may take a
-// hundredth of the time. For the sake of held output, it is also repeated after each copy. Renew limits the sum for all guests.
+// hundredth of the time. Renew limits the sum for all guests.
 func (ds *descriptors) watches() *sharers.Watches {
 	began := time.Now()
-	due := began.After(ds.until) || ds.copied && ds.s.machine.Holds()
 	if ds.watched == nil {
 		ds.watched = sharers.FindWatches(ds.s.PID)
-	} else if !due || !ds.watched.Renew() {
+	} else if began.Before(ds.until) || !ds.watched.Renew() {
 		return ds.watched
 	}
 	ds.until = time.Now().Add(min(100*time.Since(began), time.Minute))
-	ds.copied = false
 	return ds.watched
 }
 
@@ -59,24 +56,22 @@ func (ds *descriptors) isOpenWatched(tid int, r homeproxy.Request, probed kern.F
 	return answer != sharers.Alone
 }
 
-// identityIn returns the device and the inode in a struct stat.
-func identityIn(stat []byte) kern.FileFacts {
-	const inodeOff = 8
-	dev := binary.LittleEndian.Uint32(stat)
-	return kern.FileFacts{DevMajor: dev >> 8 & 0xfff, DevMinor: dev&0xff | dev>>12&0xfff00, Inode: binary.LittleEndian.Uint64(stat[inodeOff:])}
-}
-
 // lookUpAs opens with O_PATH the file that the call r of thread tid names. The probe has just put its path into
 // the kernel's cache. A path through /proc/self, for example, leads to another file.
 func lookUpAs(tid int, r homeproxy.Request) (*os.File, error) {
 	dir, name, follows := homeproxy.Named(r)
 	name, _, _ = bytes.Cut(name, []byte{0})
 	path := string(name)
-	start := procfs.Default.Path(tid, "cwd")
-	if filepath.IsAbs(path) {
-		start = procfs.Default.Path(tid, "root")
-	} else if int32(dir) >= 0 {
-		start = procfs.Default.Path(tid, "fd", strconv.Itoa(int(int32(dir))))
+	return kern.OpenCached(startOf(tid, dir, path), path, follows)
+}
+
+// startOf returns the link in /proc to the directory in which thread tid begins to look up a path. dir is as for openat.
+func startOf(tid int, dir uint64, path string) string {
+	switch {
+	case filepath.IsAbs(path):
+		return procfs.Default.Path(tid, "root")
+	case int32(dir) >= 0:
+		return procfs.Default.Path(tid, "fd", strconv.Itoa(int(int32(dir))))
 	}
-	return kern.OpenCached(start, path, follows)
+	return procfs.Default.Path(tid, "cwd")
 }

@@ -54,7 +54,7 @@ type Protect string
 // Values of Protect.
 const (
 	ProtectOn     Protect = "on"     // home keeps a copy; terminals get output at once
-	ProtectStrict Protect = "strict" // home keeps a copy, and all output waits for one
+	ProtectStrict Protect = "strict" // another name for on
 	ProtectOff    Protect = "off"    // no copies: the process is lost with its host
 )
 

@@ -20,16 +20,6 @@ func Events(f *os.File) (readable, broken bool) {
 	return readable, broken
 }
 
-// TakesOutput reports whether poll(2) gives POLLOUT for f, and no error.
-func TakesOutput(f *os.File) (yes bool) {
-	_ = control(f, func(fd int) { // a closed file takes nothing
-		p := []unix.PollFd{{Fd: int32(fd), Events: unix.POLLOUT}}
-		_, err := ready(p)
-		yes = err == nil && p[0].Revents == unix.POLLOUT
-	})
-	return yes
-}
-
 // PipeFill returns the capacity of the pipe behind f, and the number of its unread bytes. Both are 0
 // after an error.
 func PipeFill(f *os.File) (size, unread int) {

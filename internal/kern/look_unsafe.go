@@ -21,7 +21,6 @@ type FileFacts struct {
 	Mount                uint64 // mount ID, as in /proc/PID/mountinfo
 	Mtime, Ctime         int64  // ns since 1970
 	Born                 int64  // time of birth, ns since 1970; 0: not known
-	AppendOnly           bool   // chattr +a
 }
 
 // IsRegular reports whether the file is a regular file.
@@ -46,6 +45,20 @@ func CachedOf(f *os.File) (FileFacts, error) { return cached(int(f.Fd()), "", un
 // CachedIn is Cached for the file name in the directory dir.
 func CachedIn(dir *os.File, name string) (FileFacts, error) { return cached(int(dir.Fd()), name, 0) }
 
+// CachedInRoot is Cached for a process whose root directory is root. It follows no link of /proc.
+func CachedInRoot(root *os.File, path string, follows bool) (FileFacts, error) {
+	how := unix.OpenHow{Flags: unix.O_PATH | unix.O_CLOEXEC, Resolve: unix.RESOLVE_IN_ROOT | unix.RESOLVE_NO_MAGICLINKS}
+	if !follows {
+		how.Flags |= unix.O_NOFOLLOW
+	}
+	fd, err := unix.Openat2(int(root.Fd()), path, &how)
+	if err != nil {
+		return FileFacts{}, fmt.Errorf("look up %s: %w", path, err)
+	}
+	defer unix.Close(fd)
+	return cached(fd, "", unix.AT_EMPTY_PATH)
+}
+
 // DeviceOnly is like Cached, but returns only the device. FUSE tells that also to other users.
 func DeviceOnly(path string) (FileFacts, error) {
 	var st unix.Statx_t
@@ -65,11 +78,14 @@ func cached(dir int, path string, flags int) (FileFacts, error) {
 	return factsOf(&st), nil
 }
 
-// FactsIn returns the attributes in the struct statx at the start of b.
-func FactsIn(b []byte) FileFacts {
-	var st unix.Statx_t
+// FactsInStat returns the attributes in the struct stat at the start of b. It has neither Mount nor Born.
+func FactsInStat(b []byte) FileFacts {
+	var st unix.Stat_t
 	copy(unsafe.Slice((*byte)(unsafe.Pointer(&st)), unsafe.Sizeof(st)), b)
-	return factsOf(&st)
+	return FileFacts{
+		Mode: st.Mode, Nlink: uint32(st.Nlink), UID: st.Uid, GID: st.Gid, DevMajor: unix.Major(st.Dev), DevMinor: unix.Minor(st.Dev), Inode: st.Ino,
+		Size: uint64(st.Size), RdevMajor: unix.Major(st.Rdev), RdevMinor: unix.Minor(st.Rdev), Mtime: st.Mtim.Nano(), Ctime: st.Ctim.Nano(),
+	}
 }
 
 func factsOf(st *unix.Statx_t) FileFacts {
@@ -77,7 +93,6 @@ func factsOf(st *unix.Statx_t) FileFacts {
 		Mode: uint32(st.Mode), Nlink: st.Nlink, UID: st.Uid, GID: st.Gid, DevMajor: st.Dev_major, DevMinor: st.Dev_minor, Inode: st.Ino,
 		Size: st.Size, RdevMajor: st.Rdev_major, RdevMinor: st.Rdev_minor, Mount: st.Mnt_id, Born: st.Btime.Sec*1e9 + int64(st.Btime.Nsec),
 		Mtime: st.Mtime.Sec*1e9 + int64(st.Mtime.Nsec), Ctime: st.Ctime.Sec*1e9 + int64(st.Ctime.Nsec),
-		AppendOnly: st.Attributes&unix.STATX_ATTR_APPEND != 0,
 	}
 }
 

@@ -15,7 +15,6 @@ const (
 	// smallestMaxSize is the lowest limit for the size of a file on the file systems of WriteRoom:
 	// that of ext2 with blocks of 1 KiB.
 	smallestMaxSize = 16 << 30
-	usualMaxSize    = 1 << 40 // with blocks of 4 KiB, all of them take files of this size
 )
 
 // WriteRoom returns how many bytes can be written to f without an error, or 0 if that is not known.
@@ -24,18 +23,7 @@ const (
 // the result is 0, because the program relies on the result of such a write.
 func WriteRoom(f *os.File) (room int) {
 	_ = control(f, func(fd int) {
-		if free, exact := hasFreeSpace(fd); free && exact && takesWrites(fd, smallestMaxSize) && !hasQuotas(fd) {
-			room = fileRoom
-		}
-	})
-	return room
-}
-
-// AppendRoom is like WriteRoom for a write at the end of a file on a local disk. It also trusts the free
-// space of file systems such as btrfs and overlayfs, and assumes that a large file can grow.
-func AppendRoom(f *os.File) (room int) {
-	_ = control(f, func(fd int) { // a closed file has no room
-		if free, exact := hasFreeSpace(fd); free && takesWrites(fd, usualMaxSize) && !(exact && hasQuotas(fd)) {
+		if hasFreeSpace(fd) && takesWrites(fd) && !hasQuotas(fd) {
 			room = fileRoom
 		}
 	})
@@ -53,25 +41,25 @@ func DiskRoom(f *os.File) (room uint64) {
 	return room
 }
 
-// hasFreeSpace reports whether the file system of fd has minFree bytes left, and whether a write can surely use them.
-func hasFreeSpace(fd int) (free, exact bool) {
+// hasFreeSpace reports whether the file system of fd has minFree bytes left that a write can surely use.
+func hasFreeSpace(fd int) bool {
 	var fs unix.Statfs_t
 	if unix.Fstatfs(fd, &fs) != nil || fs.Flags&(unix.ST_RDONLY|unix.ST_SYNCHRONOUS) != 0 {
-		return false, false
+		return false
 	}
-	free = fs.Bavail*uint64(fs.Bsize) >= minFree // Bavail lacks the blocks that are reserved for root
+	free := fs.Bavail*uint64(fs.Bsize) >= minFree // Bavail lacks the blocks that are reserved for root
 	switch fs.Type {
 	case unix.EXT4_SUPER_MAGIC, unix.XFS_SUPER_MAGIC:
-		return free, true
+		return free
 	case unix.TMPFS_MAGIC: // Blocks is 0 without a size limit. Another process can seal a memfd.
 		seals, err := unix.FcntlInt(uintptr(fd), unix.F_GET_SEALS, 0)
-		return (free || fs.Blocks == 0) && err == nil && seals&^unix.F_SEAL_EXEC == unix.F_SEAL_SEAL, true
+		return (free || fs.Blocks == 0) && err == nil && seals&^unix.F_SEAL_EXEC == unix.F_SEAL_SEAL
 	}
-	return free, false
+	return false
 }
 
-// takesWrites reports whether fd is a regular file that is open for buffered writes, and is well below maxSize.
-func takesWrites(fd int, maxSize uint64) bool {
+// takesWrites reports whether fd is a regular file that is open for buffered writes, and is well below smallestMaxSize.
+func takesWrites(fd int) bool {
 	var st unix.Statx_t
 	flags, err := unix.FcntlInt(uintptr(fd), unix.F_GETFL, 0)
 	if err != nil || flags&unix.O_ACCMODE == unix.O_RDONLY || flags&(unix.O_DIRECT|unix.O_SYNC|unix.O_DSYNC) != 0 ||
@@ -80,5 +68,5 @@ func takesWrites(fd int, maxSize uint64) bool {
 		return false
 	}
 	at, err := unix.Seek(fd, 0, io.SeekCurrent)
-	return err == nil && max(uint64(at), st.Size) < maxSize-fileRoom
+	return err == nil && max(uint64(at), st.Size) < smallestMaxSize-fileRoom
 }

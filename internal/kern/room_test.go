@@ -110,9 +110,6 @@ func TestWriteRoomOfFileSystems(t *testing.T) {
 			}
 			f := create(t, filepath.Join(dir, "mnt", "file"), os.O_WRONLY)
 			wantRoom(t, "a new file", f, x.want)
-			if got := kern.AppendRoom(f); got > 0 != (x.want || x.name == "btrfs" || x.name == "overlay") {
-				t.Errorf("%d bytes can be appended", got)
-			}
 		})
 	}
 }

@@ -85,8 +85,7 @@ func (r *reading) examine(dir *os.File, fd int) error {
 		return err
 	}
 	found := matchesOf(r.searches, e.file, Descriptor{r.tid, fd})
-	looksInside := e.socket && slices.ContainsFunc(r.searches, func(s *search) bool { return !s.Rough })
-	if len(found) == 0 && !looksInside {
+	if len(found) == 0 && !e.socket {
 		return nil
 	}
 	info, err := r.fs.FDInfo(r.tid, fd)

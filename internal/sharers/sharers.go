@@ -93,8 +93,6 @@ type Query struct {
 
 	// Private includes mappings with MAP_PRIVATE, which takes longer.
 	Private bool
-	// Rough allows a pass to omit the descriptors that wait in sockets, which is quicker.
-	Rough bool
 	// Glance allows a pass to miss what a process has done in the last tick of the clock, which is quicker.
 	Glance bool
 	// Permitted leaves out the processes that the caller may not read. It is for commands of ordinary users.

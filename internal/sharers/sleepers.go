@@ -167,7 +167,7 @@ func (ss *sleepers) lacks(p process, all []*search) bool {
 		if x.mayOpen(p, s) || x.mayMap(p, s) {
 			return false
 		}
-		inSockets = inSockets || len(s.byFile) > 0 && !s.Rough
+		inSockets = inSockets || len(s.byFile) > 0
 	}
 	if inSockets && ss.mayHaveParked(p, x) {
 		return false

@@ -3,15 +3,15 @@ package period
 import "time"
 
 const (
-	// shortestHold keeps a guest computing whose copies take longer than readerHold.
-	shortestHold = 500 * time.Millisecond
-	// gatherHold lets the calls of one save, or the end of the process, follow the first held call before a copy begins.
-	gatherHold = 20 * time.Millisecond
+	// shortestWait keeps a guest computing whose copies take longer than longestWait.
+	shortestWait = 500 * time.Millisecond
+	// gatherWait lets a handler, or the end of the process, follow a signal before a copy begins.
+	gatherWait = 20 * time.Millisecond
 	// idleRest is how long a guest must have been idle to get a copy for which nothing waits. A takeover then
 	// finds it in its wait, so that a signal can end that wait.
 	idleRest = 500 * time.Millisecond
-	// idleHold is how long a guest must have been idle before its output gets a copy outside the budget.
-	idleHold = 100 * time.Millisecond
+	// idleWait is how long a guest must have been idle before a wanted copy begins outside the budget.
+	idleWait = 100 * time.Millisecond
 	// clockBudget is the budget up to which the clock counts as CPU time. A guest that mostly sleeps gets small copies soon.
 	clockBudget = time.Second
 )
@@ -41,9 +41,10 @@ type Moment struct {
 	Since time.Duration // time since its last copy
 	Work  time.Duration // its CPU time since then
 	Idle  time.Duration // time since it last computed, or waited for a processor
-	Waits Waiter
-	Held  time.Duration // for how long
-	// Presses says that the guest will soon have to wait for a copy, or that its output must not wait.
+	// Wanted says that home has asked for a copy, for example after a signal. Waited is the time since then.
+	Wanted bool
+	Waited time.Duration
+	// Presses says that the copy must not wait.
 	Presses bool
 }
 
@@ -54,8 +55,8 @@ func (s Schedule) Due(m Moment) bool {
 		return true
 	case s.Every > 0:
 		return m.Since >= s.Every
-	case m.Waits != Nothing:
-		return m.Held >= gatherHold && s.affords(m.Since, m.Work)
+	case m.Wanted:
+		return m.Waited >= gatherWait && s.affords(m.Since, m.Work)
 	case m.Idle >= m.Since:
 		return false
 	case m.Idle >= idleRest<<s.rests:
@@ -65,31 +66,19 @@ func (s Schedule) Due(m Moment) bool {
 	return (s.Eager || m.Since >= usual) && s.affords(m.Since, m.Work)
 }
 
-// IsPrompt reports whether w gets its copy within seconds. Unread output does unless the copy is dear.
-func (s Schedule) IsPrompt(w Waiter) bool {
-	return w == Reader || w == Unread && s.timeBudget() <= readerHold
-}
-
-// isOverdue reports whether the waiter gets its copy at any price.
+// isOverdue reports whether a wanted copy is due at any price.
 func (s Schedule) isOverdue(m Moment) bool {
-	guests, longest := s.Guests, unreadHold-s.Took
-	if m.Waits == Reader {
-		longest = crowdedHold
-		if s.InTurn {
-			guests = 1
-		}
-	}
-	switch {
-	case m.Waits == Nothing:
+	if !m.Wanted {
 		return false
-	case m.Held >= max(longest, crowdedHold):
-		return true
-	case !s.IsPrompt(m.Waits):
-		return m.Idle >= readerHold
-	case m.Idle >= idleHold:
+	}
+	if m.Waited >= crowdedWait || m.Idle >= idleWait {
 		return true
 	}
-	return m.Held >= max(readerHold-s.Took, shortestHold) && m.Since >= s.linkBudget(guests)
+	guests := s.Guests
+	if s.InTurn {
+		guests = 1
+	}
+	return m.Waited >= max(longestWait-s.Took, shortestWait) && m.Since >= s.linkBudget(guests)
 }
 
 // affords reports whether a copy stays within the shares of time and link, after so much time and CPU time.

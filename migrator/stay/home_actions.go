@@ -67,7 +67,7 @@ type (
 	// FreeMemory frees the memory of the shadow. With Hide the pages are the copy, and only become
 	// inaccessible. FreeingBegan and FreeingEnded follow, or FreeingFailed.
 	FreeMemory struct{ Hide bool }
-	// DropCopy deletes the copy, and lets the held calls pass. CopyDropped follows.
+	// DropCopy deletes the copy, and lets all calls pass. CopyDropped follows.
 	DropCopy struct{}
 	// CallHome gives a Patient Recall for a process that has lost its copy. Why is a sentence.
 	CallHome struct{ Why string }

@@ -344,7 +344,7 @@ func TestUnreadOutputWaitsForAHomecomingOfTheBalancer(t *testing.T) {
 	onward := offer(3)
 	onward.Optional = true
 	s.on(a, onward)
-	s.on(b, WantTurn{Conn: 2, Need: budget.ForFile})
+	s.on(b, WantTurn{Conn: 2, Need: budget.ForSafety})
 	s.saw("WakeTurns")
 	s.on(a, HomecomingFailed{Offer: 3, Err: ErrCopy})
 	s.on(id.Process{}, TurnTick{})
@@ -355,7 +355,7 @@ func TestUnreadOutputWaitsForYoungProcesses(t *testing.T) {
 	s := atHome(t)
 	s.settle(protected, a, b)
 	s.on(id.Process{Home: a.Home, PID: 999}, YoungLeaves{}) // it has no shadow yet
-	s.on(b, WantTurn{Conn: 2, Need: budget.ForFile})
+	s.on(b, WantTurn{Conn: 2, Need: budget.ForSafety})
 	s.saw("WakeTurns")
 }
 

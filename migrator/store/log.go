@@ -62,7 +62,7 @@ func (s *Store) BeginLog() error {
 
 // LogEndsWith reports whether Log can continue a series whose last copy has this number.
 func (s *Store) LogEndsWith(number uint64) bool {
-	_, _, c := s.Current()
+	_, c := s.Current()
 	return s.series.checker != nil && s.series.bytes < mostLogged && c.Number == number
 }
 

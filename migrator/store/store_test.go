@@ -141,7 +141,7 @@ func oneCompleteCopy(t *testing.T, dir string, steps []string) {
 			want[n] = 1
 			m.write(n, 1)
 		}
-		check(t, s.Begin(Copy{Number: 1}, false))
+		check(t, s.Begin(Copy{Number: 1}))
 		next, number := want, uint64(1)
 		var twins patch.Twins
 		for i := range rapid.IntRange(0, 30).Draw(t, "steps") {
@@ -217,7 +217,7 @@ func oneCompleteCopy(t *testing.T, dir string, steps []string) {
 			if s.now.LogAt != 0 { // a later step folds the log
 				continue
 			}
-			if p, _, c := s.Current(); m.read(t, s) != want || c.Number != number || p != Keeping {
+			if p, c := s.Current(); m.read(t, s) != want || c.Number != number || p != Keeping {
 				t.Fatalf("copy %d has the pages %v; want copy %d with %v", c.Number, m.read(t, s), number, want)
 			}
 		}
@@ -237,7 +237,7 @@ func TestLongLog(t *testing.T) {
 	g, dir := newRegion(t), t.TempDir()
 	defer g.Close()
 	s := must(Open(os.Getpid(), g, dir))(t)
-	check(t, errors.Join(s.Begin(Copy{Number: 1}, false), s.BeginLog()))
+	check(t, errors.Join(s.Begin(Copy{Number: 1}), s.BeginLog()))
 	last := Copy{Number: 1}
 	for n := uint64(1); s.LogEndsWith(last.Number) && n < 2*mostLogged/mem.PageSize; n++ {
 		last = Copy{Number: n, Image: binary.AppendUvarint(nil, n)}
@@ -247,7 +247,7 @@ func TestLongLog(t *testing.T) {
 	s.Close()
 	s = must(Open(os.Getpid(), g, dir))(t)
 	defer s.Close()
-	_, _, c := s.Current()
+	_, c := s.Current()
 	size, _ := s.Bytes()
 	if size != last.Number*mem.PageSize || size > mostLogged || size < mostLogged/2 || !bytes.Equal(c.Image, last.Image) {
 		t.Errorf("the copy %+v has %d bytes; the last one was %+v", c, size, last)
@@ -284,10 +284,10 @@ func TestOpenGivesUp(t *testing.T) {
 	} {
 		g, dir := newRegion(t), t.TempDir()
 		s := must(Open(os.Getpid(), g, dir))(t)
-		check(t, errors.Join(s.Begin(Copy{Number: 1}, false), s.change(damage)))
+		check(t, errors.Join(s.Begin(Copy{Number: 1}), s.change(damage)))
 		s.Close()
 		s = must(Open(os.Getpid(), g, dir))(t)
-		if phase, _, _ := s.Current(); phase != Ended {
+		if phase, _ := s.Current(); phase != Ended {
 			t.Errorf("%s: the phase is %d", name, phase)
 		}
 		check(t, s.Remove())

@@ -66,7 +66,7 @@ func (m *outward) plant(t *outMember) error {
 	if err != nil {
 		return err
 	}
-	const spare = 64 // slots for held writes, and for threads that the process creates while it is away
+	const spare = 63 // slots for threads that the process creates while it is away
 	if err := t.Plant(len(tids) + spare); err != nil {
 		return err
 	}

@@ -68,7 +68,7 @@ func TakeOver(env *Env, r Returning, t *ledger.Takeover) *Passage {
 }
 
 func (p *Passage) takeOver(env *Env, r Returning, t *ledger.Takeover) (running *image.Family, err error) {
-	_, _, c := r.Store.Current()
+	_, c := r.Store.Current()
 	f, err := ImageOf(r, c.Image)
 	if err != nil {
 		return nil, err

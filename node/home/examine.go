@@ -97,7 +97,7 @@ func (k *copies) signals() (pending []abi.Siginfo, blocked uint64) {
 	if !k.isIntact() {
 		return nil, 0
 	}
-	_, _, c := k.store.Current()
+	_, c := k.store.Current()
 	f, err := image.Decode(c.Image)
 	if err != nil || len(f.Members) == 0 { // the takeover reports that
 		return nil, 0

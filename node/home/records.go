@@ -64,17 +64,12 @@ type State struct {
 	CPU        time.Duration // total CPU time, as the host reports it
 	Traffic    wire.TrafficBody
 	Copy       Copy
-	Latched    bool // /proc shows one thread more than the program has
 }
 
 // Copy describes the copy that home keeps of a process that is away.
 type Copy struct {
-	At     time.Time // when the copy was taken; zero: there is none
-	Strict bool      // all output waits for a copy
-	Why    string    // a sentence that says why there is none
-
-	Late   time.Duration // how long the oldest held output has waited
-	Unread bool          // no process waits for that output
+	At  time.Time // when the copy was taken; zero: there is none
+	Why string    // a sentence that says why there is none
 }
 
 // stateLocked returns the state of a process, except for the fields that away.mu guards.
@@ -96,8 +91,7 @@ func (s *State) complete() {
 		a.mu.Lock()
 		s.CPU, s.Traffic = a.cpu, a.traffic
 		a.mu.Unlock()
-		s.Copy, s.Latched = a.copies.describe(s.view), a.shadow().IsLatched()
-		s.Copy.Late, s.Copy.Unread = a.shadow().Lateness()
+		s.Copy = a.copies.describe(s.view)
 	}
 }
 

@@ -56,12 +56,10 @@ func (r *record) takeUsageLocked(m *image.Process) {
 
 // attend connects the callbacks of a's shadow, and its copy.
 func (a *away) attend(sh *shadow.Shadow) error {
-	sh.OnDoubt = func(err error) { a.note(stay.CopyLost{Why: fmt.Sprintf("Its copy could not be kept: %v.", err)}) }
-	sh.OnChange, sh.OnWritten, sh.OnOpened = a.rightsChanged, a.fileWritten, a.countersOpened
-	sh.OnFailure = func(status int) {
-		a.noteDeath(status)
-		a.die(status)
+	sh.OnDoubt = func(err error) {
+		a.note(stay.WantTakeover{Why: fmt.Sprintf("its calls could not be recorded (%v)", err)})
 	}
+	sh.OnChange, sh.OnWritten, sh.OnOpened = a.rightsChanged, a.fileWritten, a.countersOpened
 	sh.KeepNames(a.h.Names)
 	amend := func(nr uint32, args [6]uint64, ret int64, out []homeproxy.Blob) {
 		a.h.kin.amend(a.r.id, nr, args, ret, out)

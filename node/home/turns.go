@@ -15,9 +15,7 @@ func (a *away) askTurn(out *toHost, forced bool) {
 		if forced {
 			need = budget.ForCall
 		} else if m.Urgency() >= homeend.Soon {
-			need = budget.ForReader
-		} else if m.Urgency() == homeend.Later {
-			need = budget.ForFile
+			need = budget.ForHome
 		}
 	})
 	a.note(stay.WantTurn{Conn: out.number, Need: need})

@@ -130,7 +130,7 @@ func (h *Home) receive(s *ferry.Stream, offer ferry.Offer, all []*away, accepted
 	return move
 }
 
-// land makes the held calls, and closes the shadow. partial is for complete.
+// land completes the copy, and closes the shadow. partial is for complete.
 func (a *away) land(e ferry.ImageArrived, partial bool) error {
 	if err := a.complete(e.Image, e.Shelf, partial); err != nil {
 		return err

@@ -22,16 +22,15 @@ import (
 // which use the same tracker.
 type copier struct {
 	t           *Tenant
-	presses     atomic.Bool // until the end of a copy
-	urgent      atomic.Bool // until the start of a copy
-	awaited     atomic.Bool // likewise; a process may wait for the held calls
-	measured    time.Time   // when isDue has counted pages; only run uses it
+	urgent      atomic.Bool               // until the start of a copy
+	changed     atomic.Pointer[time.Time] // the last inputChanged, or nil
+	measured    time.Time                 // when isDue has counted pages; only run uses it
 	wake        chan struct{}
 	answers     chan wire.CopiedBody
 	homecomings chan homecoming
 	endVisit    func()                    // of the homecoming that has succeeded, or nil; remove calls it
 	ended       chan struct{}             // closed when run returns
-	held        atomic.Pointer[time.Time] // since when output waits at home, or nil
+	wanted      atomic.Pointer[time.Time] // since when home wants a copy, or nil
 	began       atomic.Pointer[time.Time] // when the copy under way began, or nil
 	size        atomic.Uint64             // see Tenant.CopiedBytes
 	private     uint64                    // Tracker.Size when size was read; only run uses it
@@ -39,8 +38,10 @@ type copier struct {
 }
 
 const (
-	// heldLook is how often the CPU time of the guest is read while output waits.
-	heldLook = 25 * time.Millisecond
+	// wantedLook is how often the CPU time of the guest is read while home wants a copy.
+	wantedLook = 25 * time.Millisecond
+	// restlessTime is how soon after a change of an input the next one no longer hurries. A guest may follow a growing log.
+	restlessTime = 30 * time.Second
 	// copyAgain is the pause after a copy has failed.
 	copyAgain = 50 * time.Millisecond
 	// faultCost is the time that a guest loses when it first writes to a page after a copy.
@@ -69,15 +70,21 @@ func (k *copier) retry() {
 	}
 }
 
-// holds notes that output waits at home. urgency is the payload of WantCopy.
-func (k *copier) holds(urgency []byte) {
-	unread := len(urgency) > 0 && urgency[0] == wire.CopyMayWait
-	k.awaited.CompareAndSwap(false, !unread)
-	k.presses.CompareAndSwap(false, len(urgency) > 0 && !unread)
-	k.urgent.CompareAndSwap(false, len(urgency) > 0 && urgency[0] == wire.CopyIsUrgent)
+// want notes that home wants a copy within seconds.
+func (k *copier) want() {
 	now := time.Now()
-	k.held.CompareAndSwap(nil, cmp.Or(k.began.Load(), &now)) // during a copy, home says so only at its end
+	k.wanted.CompareAndSwap(nil, cmp.Or(k.began.Load(), &now)) // during a copy, home says so only at its end
 	ring(k.wake)
+}
+
+// inputChanged notes that a takeover would find other files than the guest has found.
+func (k *copier) inputChanged() {
+	now := time.Now()
+	last := k.changed.Swap(&now)
+	if last == nil || now.Sub(*last) > restlessTime {
+		k.urgent.Store(true)
+	}
+	k.want()
 }
 
 // answered passes home's answer to the copy under way.
@@ -131,8 +138,8 @@ func (k *copier) run() {
 		case !view.Protected:
 		case failed:
 			look, wake, failed = time.After(copyAgain), nil, false
-		case plan.IsPrompt(k.waiter()) && !view.AwaitsTurn, plan.Every > 0:
-			look = time.After(heldLook)
+		case k.wanted.Load() != nil && !view.AwaitsTurn, plan.Every > 0:
+			look = time.After(wantedLook)
 		default:
 			look = t.h.Tick.After(time.Second)
 		}
@@ -157,9 +164,9 @@ func (k *copier) run() {
 		if used, _ := kern.UsedTime(t.Guest.PID); used != cpu {
 			cpu, active = used, time.Now()
 		}
-		now := period.Moment{Since: time.Since(last), Work: cpu - copied, Idle: time.Since(active), Presses: k.presses.Load() || k.urgent.Load()}
-		if held := k.held.Load(); held != nil {
-			now.Waits, now.Held = k.waiter(), time.Since(*held)
+		now := period.Moment{Since: time.Since(last), Work: cpu - copied, Idle: time.Since(active), Presses: k.urgent.Load()}
+		if since := k.wanted.Load(); since != nil {
+			now.Wanted, now.Waited = true, time.Since(*since)
 			now.Idle = min(now.Idle, time.Since(ended)) // it may have computed while the last copy was on its way
 		}
 		plan.Bandwidth = t.h.LinkTo(t.Guest.Process.Home).Bandwidth
@@ -167,7 +174,7 @@ func (k *copier) run() {
 			plan.Took = time.Duration(float64(size) / plan.Bandwidth * float64(time.Second))
 		}
 		forced := t.Guest.Is((*hostend.Machine).WantsCopy)
-		if !forced && now.Idle >= heldLook && plan.Due(now) && isRunnable(t.Guest.PID) {
+		if !forced && now.Idle >= wantedLook && plan.Due(now) && isRunnable(t.Guest.PID) {
 			active, now.Idle = time.Now(), 0
 		}
 		if !forced && !view.AwaitsTurn && !k.isDue(&plan, now) {
@@ -229,17 +236,14 @@ func (k *copier) copy(ctx context.Context, p *period.Schedule, forced bool) (err
 		}
 	}
 	began := time.Now()
-	held := k.held.Swap(nil)
-	awaited := k.awaited.Swap(false)
+	wanted := k.wanted.Swap(nil)
 	k.urgent.Store(false)
-	defer k.presses.Store(false)
 	k.began.Store(&began)
 	defer k.began.Store(nil)
 	c, err := k.tracker.Copy(ctx, t.h.Env, s, g, forced)
 	if errors.Is(err, hostend.ErrUnchanged) {
 		k.tracker.Settle(false)
-		k.held.CompareAndSwap(nil, held)
-		k.awaited.CompareAndSwap(false, awaited)
+		k.wanted.CompareAndSwap(nil, wanted)
 		return nil
 	}
 	var b wire.CopiedBody
@@ -254,8 +258,7 @@ func (k *copier) copy(ctx context.Context, p *period.Schedule, forced bool) (err
 		err = errors.New("home has dropped the copy")
 	}
 	if k.tracker.Settle(err == nil); err != nil {
-		k.held.Store(cmp.Or(held, &began)) // home asks no more after a cut
-		k.awaited.Store(true)
+		k.wanted.Store(cmp.Or(wanted, &began)) // home asks no more after a cut
 		g.Copied(0, c.Stop, c.Bytes)
 		return err
 	}

@@ -32,11 +32,10 @@ func TestRandomKills(t *testing.T) {
 	onlyFull(t)
 	const k = survive.Kill
 	for i, run := range []survive.Kills{
-		{Protect: config.ProtectOn, Takeovers: 250},
-		{Protect: config.ProtectStrict, Takeovers: 125},
-		{Protect: config.ProtectOn, CopyEvery: 50 * time.Millisecond, Takeovers: 125},
+		{Takeovers: 375},
+		{CopyEvery: 50 * time.Millisecond, Takeovers: 125},
 	} {
-		subtest(t, fmt.Sprintf("%s,copy_every=%v", run.Protect, run.CopyEvery), func(t *testing.T) {
+		subtest(t, fmt.Sprint("copy_every=", run.CopyEvery), func(t *testing.T) {
 			run.Jobs, run.Blows = 10, []survive.Blow{k, k, survive.Cut, k, k, survive.Power}
 			run.Seed = soak.Seed(t) + 1000*uint64(i+1)
 			count, err := run.Run(uninterrupted)
@@ -44,7 +43,7 @@ func TestRandomKills(t *testing.T) {
 			must(t, err)
 		})
 	}
-	subtest(t, "without outbox", func(t *testing.T) { must(t, survive.WithoutOutbox()) })
+	subtest(t, "without copies", func(t *testing.T) { must(t, survive.WithoutCopies()) })
 }
 
 var someCrashes = flag.String("crashes", "", "TestCopyCrashes runs only the crashes that match this regular expression")
@@ -59,16 +58,12 @@ func TestCopyCrashes(t *testing.T) {
 	if len(list) == 0 {
 		t.Fatal("-crashes selects no crash")
 	}
-	for _, protect := range []config.Protect{config.ProtectOn, config.ProtectStrict} {
-		subtest(t, string(protect), func(t *testing.T) {
-			t.Logf("%d crashes", len(list))
-			must(t, survive.RunCrashes(uninterrupted, protect, list, func(c survive.Crash, err error) {
-				if err != nil {
-					t.Errorf("%v: %v", c, err)
-				}
-			}))
-		})
-	}
+	t.Logf("%d crashes", len(list))
+	must(t, survive.RunCrashes(uninterrupted, list, func(c survive.Crash, err error) {
+		if err != nil {
+			t.Errorf("%v: %v", c, err)
+		}
+	}))
 }
 
 // TestPtraceCrashes kills an agent before each ptrace request of a move, a copy or a takeover.
@@ -118,7 +113,7 @@ func TestRecovery(t *testing.T) {
 	must(t, errors.Join(err, within("the takeover", took, 10*time.Second)))
 }
 
-// TestHabits: held output breaks no everyday use of a guest of 400 MiB. Each habit runs at home
+// TestHabits: protection breaks no everyday use of a guest of 400 MiB. Each habit runs at home
 // first, which shows that it expects what Linux does.
 func TestHabits(t *testing.T) {
 	onlyFull(t)

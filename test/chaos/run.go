@@ -12,7 +12,6 @@ import (
 	"sync"
 	"time"
 
-	"mosix/internal/config"
 	"mosix/internal/id"
 	"mosix/lab"
 	"mosix/lab/link"
@@ -35,7 +34,7 @@ const (
 	movers   = 2 // commands that move programs at the same time
 )
 
-// Programs start on n1 with protect = "on", and on n2 with "strict". All nodes take guests.
+// Programs start on n1 and n2. All nodes take guests.
 var (
 	nodes = []id.Node{"n1", "n2", "n3", "n4", "n5"}
 	homes = nodes[:2]
@@ -60,12 +59,7 @@ func run(ctx context.Context, o options) (r report, err error) {
 	w := &world{options: o, report: report{seed: o.seed, faults: map[string]int{}, moves: map[string]int{}},
 		powered: map[id.Node]*sync.RWMutex{}, struck: map[id.Node]*sync.Mutex{}, deaths: map[id.Node]int{}, unprotected: map[id.Process]string{}}
 	// The quota keeps the programs from starving other tests.
-	w.Site, err = survive.Up(lab.Options{Name: "chaos", Nodes: len(nodes), CPUs: []float64{0.3, 0.15, 0.1, 0.1, 0.1}, Memory: 320 << 20, Link: "gige", Policy: "default",
-		Configure: func(n id.Node, c *config.Config) {
-			if n == "n2" {
-				c.Protect = config.ProtectStrict
-			}
-		}})
+	w.Site, err = survive.Up(lab.Options{Name: "chaos", Nodes: len(nodes), CPUs: []float64{0.3, 0.15, 0.1, 0.1, 0.1}, Memory: 320 << 20, Link: "gige", Policy: "default"})
 	if err != nil {
 		return w.report, err
 	}
@@ -151,7 +145,7 @@ func (w *world) keepRunning(ctx context.Context, slot int) {
 	for survive.Sleep(ctx, time.Duration(r.IntN(2000))*time.Millisecond) {
 		w.powered[home].RLock()
 		deaths := w.deathsOf(home)
-		j, err := w.Start(home, draw(r, slot), survive.Watch{Terminal: r.IntN(5) == 0, Strict: home == "n2"})
+		j, err := w.Start(home, draw(r, slot), survive.Watch{Terminal: r.IntN(5) == 0})
 		w.powered[home].RUnlock()
 		p := id.Process{Home: home}
 		if err == nil {

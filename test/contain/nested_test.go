@@ -3,9 +3,7 @@ package contain
 import (
 	"errors"
 	"fmt"
-	"regexp"
 	"slices"
-	"strconv"
 	"strings"
 	"syscall"
 	"testing"
@@ -41,29 +39,10 @@ func (b *box) like(unmoved *box, commands ...string) {
 	b.t.Helper()
 	for _, c := range commands {
 		if c == "thread" || c == "child" {
-			b.wantNumber(c, unmoved.ask(c))
+			b.want(c, unmoved.ask(c))
 		} else {
 			b.want(c, unmoved.ask(c))
 		}
-	}
-}
-
-var firstNumber = regexp.MustCompile(`\d+`)
-
-// wantNumber is like want for the answer that names a new task. Latches use up numbers of the container too. So
-// the number may be higher, but it must be one that the container has given out.
-func (b *box) wantNumber(command, least string) {
-	b.t.Helper()
-	got := b.ask(command)
-	last, err := b.c.Shell("n1", cluster.Root, fmt.Sprintf("nsenter -p -t %d cat /proc/sys/kernel/ns_last_pid", b.pid))
-	must(b.t, err)
-	number := func(text string) int {
-		n, _ := strconv.Atoi(firstNumber.FindString(text)) // 0 is too low
-		return n
-	}
-	renumbered := strings.Replace(least, firstNumber.FindString(least), firstNumber.FindString(got), 1)
-	if got != renumbered || number(got) < number(least) || number(got) >= number(last) {
-		b.fail("%s: got %q, want %q or a later number below %s", command, got, least, last)
 	}
 }
 
@@ -149,10 +128,10 @@ func TestTwoInits(t *testing.T) {
 				_, err := c.Shell("n1", cluster.User1, fmt.Sprint("kill ", b.pid))
 				must(t, err)
 				b.want("pid", "pid 1 tid 1 parent 0")
-				b.wantNumber("thread", "thread 3")
+				b.want("thread", "thread 3")
 				b.isOn("n2")
 				b.move(api.ToHome)
-				b.wantNumber("thread", "thread 4")
+				b.want("thread", "thread 4")
 			}
 		})
 	}

@@ -106,8 +106,6 @@ func (s *stub) checkInterrupt() {
 	h, w := s.y.home, s.y.w
 	switch {
 	case s.call == nil || w.had[stops] > 0:
-	case s.own && w.things.sent[abi.SIGTERM] == 0 && s.y.guest != nil:
-		broken(LawNeedless, "home interrupts a held call")
 	case s.call.Copy != 0 && h.m.Protects() && !h.taking && !s.Sleeps() && w.now < time.Second/2 && w.had[hostDies] == 0:
 		broken(LawBegins, "a call that has waited for its copy is cancelled before it begins")
 	}
@@ -122,8 +120,6 @@ func (h *home) checkAdmitted(k *work) {
 	case !h.m.Protects():
 	case k.Nr == syscall.SYS_OPEN && k.s.Probed().Watched && k.Copy == 0:
 		broken(LawFinal, "a watcher sees an open that a takeover would repeat")
-	case k.Nr == abi.SysRtSigaction && k.Args[0] == abi.SIGTERM && h.signalled:
-		broken(LawPrompt, "the answer to a signal has waited for a copy")
 	}
 }
 
@@ -148,8 +144,8 @@ func (h *home) checkCut(c homeend.Copy) {
 // checkPop checks that a signal stays in the ring, which outlives the agent, unless it can go on or is in the way.
 func (h *home) checkPop() {
 	_, exits := h.m.Exit()
-	inTheWay := len(h.y.ring) >= ringSize && (h.link != nil || h.m.HasDue())
-	if !h.m.Forwards() && !inTheWay && !exits && !h.taking && !h.broken && h.w.had[homeDies] == 0 {
+	inTheWay := len(h.y.ring) >= ringSize && h.link != nil
+	if !h.m.Forwards() && !inTheWay && !exits && !h.taking && h.w.had[homeDies] == 0 {
 		broken(LawSignals, "a signal leaves the ring although no host gets it")
 	}
 }

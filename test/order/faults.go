@@ -31,13 +31,11 @@ const (
 	shadowRefuses  = "shadow refuses"
 	copyGivenUp    = "copy is given up"
 	confirms       = "host confirms"
-	diskFull       = "disk is full"
 	ticks          = "30 ms pass"
-	readerWaits    = "reader waits"
+	inputChanges   = "input changes"
 	terminates     = "SIGTERM"
 	signalsSecond  = "tgkill to the second thread"
 	hostSilent     = "host is silent"
-	fixedPipe      = "fixed pipe keeps room for"
 	signalsTimer   = "timer signal"
 )
 
@@ -77,9 +75,7 @@ var faults = []fault{
 		s.pending = append(s.pending, w.things.signal(sigSecond, abi.SITkill))
 	}},
 	{ticks, 1, ever, func(w *world, _ int) { w.now += 30 * time.Millisecond }},
-	{readerWaits, 1, hasHome, func(w *world, _ int) { w.stay.home.readerWaits() }},
-	{diskFull, 2, func(w *world) bool { return w.had[diskFull] == 0 }, func(w *world, n int) { w.things.disk = disk{true, n == 2} }},
-	{"SIGKILL", 1, func(w *world) bool { return hasHome(w) && hasCopy(w) && w.stay.home.m.Holds() }, func(w *world, _ int) { w.stay.home.killShadow() }},
+	{inputChanges, 1, hasHome, func(w *world, _ int) { w.stay.home.changeInput() }},
 	{namesOldCopy, 1, hasHost, func(*world, int) {}},
 	{"copy is torn", 1, hasHost, func(w *world, _ int) { w.stay.host.torn = true }},
 	{signalRefused, 1, func(w *world) bool { return hasHost(w) && w.callsOnly("ask", "log", "other", "input") }, func(w *world, _ int) { w.stay.host.refusesSignal = true }},
@@ -92,12 +88,6 @@ var faults = []fault{
 	}},
 	{stops, 1, func(w *world) bool { return w.had[continues] == 0 }, func(w *world, _ int) { w.stop(!w.stopped) }},
 	{"reader leaves", 1, ever, func(w *world, _ int) { w.things.broken = true }},
-	{"pipe fills", 1, ever, func(w *world, _ int) { w.things.pipe.fill(0) }},
-	{"pipe keeps room for", 2 * dataSize, ever, func(w *world, n int) { w.things.pipe.fill(n) }},
-	{fixedPipe, dataSize, ever, func(w *world, n int) { w.things.pipe = pipe{crowded: true, room: n, fixed: true} }},
-	{"non-blocking pipe keeps room for", dataSize, ever, func(w *world, n int) {
-		w.things.pipe = pipe{crowded: true, room: n, fixed: true, nonblocking: true}
-	}},
 	{"mapped file changes", 1, isAway, func(w *world, _ int) { w.stay.outdated = true }},
 
 	{copies, 1, func(w *world) bool { return hasHost(w) && w.stay.host.mayCopy() }, func(w *world, _ int) { w.stay.host.startCopy() }},
@@ -147,7 +137,7 @@ var faults = []fault{
 	{shadowRefuses, 1, hasHome, func(w *world, _ int) { w.stay.home.refuses = true }},
 	{journalFull, 1, func(w *world) bool { return hasCopy(w) && w.had[homeDies] == 0 }, func(w *world, _ int) { w.stay.store.full = true }},
 	{copyGivenUp, 1, func(w *world) bool { return hasHome(w) && !w.stay.store.taking }, func(w *world, _ int) {
-		w.stay.home.m.Release(nil)
+		w.stay.home.m.Release()
 		if w.stay.home.m.Protects() && w.stay.home.view().Phase != stay.Landing {
 			broken(LawEnds, "calls wait for a copy that is given up")
 		}
@@ -206,6 +196,5 @@ func (w *world) stop(yes bool) {
 	}
 }
 
-// keepsSignals reports whether the laws about signals apply. The exceptions are open faults in docs/limits.md. So is
-// the death of an agent with a full journal, which the list of faults leaves out.
+// keepsSignals reports whether the laws about signals apply. docs/limits.md lists the exception.
 func (w *world) keepsSignals() bool { return !w.unprotectedDeath }

@@ -3,7 +3,6 @@ package order
 import (
 	"errors"
 	"slices"
-	"time"
 
 	"mosix/homeproxy"
 	"mosix/homeproxy/homeend"
@@ -20,7 +19,7 @@ type store struct {
 	journal  []ledger.Entry
 	end      int64
 
-	begun, taking, exits, full bool
+	begun, taking, full bool
 }
 
 func (s *store) IsValid() bool { return s.snapshot != nil }
@@ -31,19 +30,19 @@ type home struct {
 	agent
 	*things
 	*store
-	output
-	traced      bool
-	cancelledAt time.Duration
-	freeing     bool
-	y           *away
-	m           *homeend.Machine
-	stay        *stay.Home
-	link        *link
-	has         [mostThreads + 1]bool
-	cut         *homeend.Copy // of the copy that is arriving
+	account
+	traced  bool
+	freeing bool
+	y       *away
+	m       *homeend.Machine
+	stay    *stay.Home
+	link    *link
+	has     [mostThreads + 1]bool
+	cut     *homeend.Copy // of the copy that is arriving
 
-	examines  bool // Examine is due
-	brokenOff bool // the homecoming under way fails
+	journalFailed bool // home must take over
+	examines      bool // Examine is due
+	brokenOff     bool // the homecoming under way fails
 
 	stuck, deaf, refuses bool // faults of the next Interrupt, Cancel and call
 	folded               bool // the next copy is a patch whose series has ended
@@ -63,7 +62,7 @@ func (y *away) startHome() {
 }
 
 func (h *home) open() {
-	h.output = output{announced: map[wire.CancelBody]bool{}}
+	h.account = account{}
 	h.freeing = false
 	h.m, h.has, h.timers = homeend.New(h, leader, h.w.recorder("home")), [mostThreads + 1]bool{}, nil
 	for _, s := range h.y.stubs {
@@ -75,7 +74,7 @@ func (h *home) open() {
 		}
 	}
 	if h.begun {
-		h.m.Protect(h, h.Copy, false, h.journal)
+		h.m.Protect(h, h.Copy, h.journal)
 	}
 }
 
@@ -104,10 +103,10 @@ func (h *home) list() {
 	if h.examines && h.isGivingUp() || y.hostOff && !h.isGivingUp() {
 		w.can("home takes over", 0, h.examine)
 	}
-	if h.relays != [descriptors]bool{} {
-		w.can("relay ends", 0, func() {
-			h.relays = [descriptors]bool{}
-			h.m.Rung()
+	if h.journalFailed {
+		w.can("home doubts its journal", 0, func() {
+			h.journalFailed = false
+			h.step(stay.WantTakeover{Why: "its journal is full"})
 		})
 	}
 	h.listRoutines()
@@ -150,9 +149,6 @@ func (h *home) takeOver(wait waiter) {
 	}
 	for _, s := range t.Steps {
 		h.act()
-		if s.Nr == abi.SysFtruncate { // a second one in a row changes nothing
-			h.streams[s.Args[0]] = h.snapshot.streams[s.Args[0]]
-		}
 		h.make(&sysCall{Request: homeproxy.Request{Nr: uint32(s.Nr), Args: [6]uint64{s.Args[0], s.Args[1]}, In: []homeproxy.Blob{{Data: s.Data}}}}, nil)
 	}
 	s := h.snapshot.clone()
@@ -167,7 +163,6 @@ func (h *home) takeOver(wait waiter) {
 
 // guestDied handles the frame that reports the end of the guest.
 func (h *home) guestDied(status int) {
-	earlier, exits := h.m.Exit()
 	byItself := status != killed && status != abi.SIGTRAP
 	survives := h.m.Protects() && !byItself
 	ends := h.m.Died(status)
@@ -176,20 +171,15 @@ func (h *home) guestDied(status int) {
 	}
 	if !ends {
 		h.step(stay.WantTakeover{Why: "its guest was killed"})
-	} else if !byItself && (!exits || earlier == status) {
+	} else if !byItself {
 		h.w.ended = true // it had no copy
 	} else {
-		h.ending, h.endingSince = byItself, h.w.now
 		h.spawn("end", h.die)
 	}
 }
 
 func (h *home) die(wait waiter) {
-	h.m.Hurry(1)
-	wait(func() bool { return !h.m.HasDue() && !h.m.IsTraced() })
-	if left, _ := h.m.Ended(); len(left) > 0 {
-		broken(LawOnce, "the process ends with held calls")
-	}
+	wait(func() bool { return !h.m.IsTraced() })
 	h.y.exit()
 }
 
@@ -225,7 +215,6 @@ func (h *home) commit(c homeend.Copy, s *snapshot) bool {
 		return false
 	}
 	s.becomesFinal()
-	h.earlierCut, h.commitAt = h.Cut, h.w.now
 	if h.link != nil {
 		h.link.asked, h.link.copying = 0, false
 	}
@@ -246,16 +235,8 @@ func (h *home) Oldest() (s homeend.Signal, full, ok bool) {
 func (h *home) Pop() {
 	h.act()
 	h.checkPop()
-	sig := h.y.ring[0].Info.Signo()
-	if h.link != nil {
-		h.signalled = h.signalled || sig == sigProcess || sig == abi.SIGTERM
-		h.endingSince = h.w.now
-		h.ending = h.ending || sig == abi.SIGTERM
-	}
 	h.y.ring, h.y.popped = h.y.ring[1:], h.y.popped+1
 }
-
-func (h *home) IsBroken(f ledger.File) bool { return kindOf(f.Inode) == fdPipe && h.broken }
 
 func (h *home) Append(e ledger.Entry) error {
 	if h.act(); h.store.full {
@@ -263,7 +244,7 @@ func (h *home) Append(e ledger.Entry) error {
 		return errors.New("no space left")
 	}
 	h.noteEntry(e)
-	h.journal, h.store.end, h.exits = append(h.journal, e), h.store.end+1, h.exits || e.Kind == ledger.Exits
+	h.journal, h.store.end = append(h.journal, e), h.store.end+1
 	return nil
 }
 
@@ -273,8 +254,10 @@ func (h *home) Trim(before int64) error {
 	return nil
 }
 
-func (h *home) GiveUp(error) {
-	if h.w.had[journalFull]+h.w.had[copyGivenUp]+h.w.had[shadowRefuses] == 0 {
+func (h *home) Failed(error) { h.journalFailed = true }
+
+func (h *home) GiveUp() {
+	if h.w.had[copyGivenUp] == 0 {
 		broken(LawNeedless, "home gives its copy up")
 	}
 	h.act()

@@ -67,7 +67,8 @@ type host struct {
 	refusesSignal bool // the next one cannot be queued
 	torn          bool // the next copy fails after its cut
 	protected     bool
-	holds         bool // home has asked for a copy
+	holds         bool                  // home has asked for a copy
+	unmapCuts     map[id.HomePID]uint64 // Machine.LastCut when the munmap of a thread was noticed
 	wantsHome     bool
 	copying       bool // a copy holds the threads, so the guest dies with this agent
 	gaveUp        bool // the copy or homecoming under way fails
@@ -84,7 +85,7 @@ type host struct {
 }
 
 func (y *away) newHost(protected bool) *host {
-	h := &host{memory: &y.final.memory, y: y, p: y.final, copies: map[uint64][mostThreads + 1]uint64{hostend.FirstCopy: y.final.worked}}
+	h := &host{memory: &y.final.memory, y: y, p: y.final, unmapCuts: map[id.HomePID]uint64{}, copies: map[uint64][mostThreads + 1]uint64{hostend.FirstCopy: y.final.worked}}
 	h.agent = agent{w: y.w, died: func() {
 		if h.link.close(1); h.copying {
 			y.endGuest(killed)
@@ -290,7 +291,15 @@ func (h *host) Decide(c *hostend.Call, plain bool) hostend.Step {
 	case do == files.Wait:
 		return hostend.Park
 	case t.unmapped:
-		if t.unmapped = false; h.table.Unmap(c.TID, []image.Object{{Dev: fdMapped + uint64(c.TID)}}) {
+		if _, noticed := h.unmapCuts[c.TID]; !noticed {
+			h.unmapCuts[c.TID] = h.m.LastCut()
+		}
+		if cut := h.unmapCuts[c.TID]; !h.m.IsCopied(cut) {
+			return h.m.AwaitCopy(c, cut)
+		}
+		t.unmapped = false
+		delete(h.unmapCuts, c.TID)
+		if h.table.Unmap(c.TID, []image.Object{{Dev: fdMapped + uint64(c.TID)}}) {
 			return hostend.Park
 		}
 	}

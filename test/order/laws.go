@@ -25,20 +25,19 @@ const (
 	LawInterrupts  Law = "Only a handler interrupts a call. The program never sees a restart code."
 	LawTransfers   Law = "A stop by mosix shortens no transfer."
 	LawLasts       Law = "A copy does not disturb a thread that waits in a transfer or for a System V object."
-	LawEnds        Law = "When the faults end, every call ends and all output appears."
+	LawEnds        Law = "When the faults end, every call ends."
 	LawRests       Law = "A stopped process computes nothing."
 	LawDeadline    Law = stays.LawDeadline
 	LawThreads     Law = "Guest and shadow end with the same threads."
-	LawPrompt      Law = "Held output gets its copy as soon as its readers need it."
-	LawSaves       Law = "A file is not emptied while the rest of its save waits for the next copy."
-	LawErrors      Law = "After a held write has failed, the next effect returns its error, or the process ends."
+	LawPrompt      Law = "A signal, and a change of an input, ask for a copy."
+	LawWritten     Law = "A write of a protected guest is made when it returns."
 	LawNeedless    Law = stays.LawNeedless
 	LawStates      Law = "A thread changes its state only as the tables below say."
 )
 
 // Laws lists them for the manual.
 var Laws = []Law{LawOnce, LawFinal, LawOneInstance, LawSignals, LawSignalFirst, LawBegins, LawInterrupts, LawTransfers, LawLasts, LawEnds,
-	LawRests, LawDeadline, LawThreads, LawPrompt, LawSaves, LawErrors, LawNeedless,
+	LawRests, LawDeadline, LawThreads, LawPrompt, LawWritten, LawNeedless,
 	stays.LawLease, stays.LawImage, stays.LawEvicted, stays.LawAnswer, stays.LawAlone, stays.LawRoom, stays.LawView, stays.LawSettles, LawStates}
 
 // Change is a change of a thread's state.
@@ -50,13 +49,10 @@ type Checker struct {
 	End  string          // "home" or "host"
 	Seen map[Change]bool // may be nil
 
-	threads  map[id.HomePID]*checked
-	signal   id.Seq // the number of the last one
-	copy     int64  // that home has
-	due      int64  // the held calls before this position
-	output   int64  // position of the last held call that was begun
-	taking   bool
-	released bool
+	threads map[id.HomePID]*checked
+	signal  id.Seq // the number of the last one
+	copy    int64  // that home has
+	taking  bool
 }
 
 type checked struct {
@@ -115,18 +111,12 @@ func (c *Checker) checkHome(e homeproxy.Event, t *checked) (broken Law) {
 		}
 	case "effect":
 		return unless(e.N != 0 && e.N == c.copy, LawFinal)
-	case "output":
-		if broken, c.output = unless(e.N >= c.output, LawOnce), e.N; e.N >= c.due && !c.released {
-			return LawFinal
-		}
 	case "signal":
 		broken, c.signal = unless(e.Seq > c.signal, LawSignals), e.Seq
 	case "cut":
 		c.copy = 0
 	case "commit":
-		c.copy, c.due = int64(e.Seq), e.N
-	case "release":
-		c.released = true
+		c.copy = int64(e.Seq)
 	case "take":
 		c.taking = true
 	}
@@ -157,14 +147,13 @@ type State struct{ Name, Meaning, Next string }
 // States has the table of each end. A new thread is in the first state.
 var States = map[string][]State{
 	"home": {
-		{"Idle", "It makes no call. Calls may wait for the outbox, or while memory is freed.", "Probing, Blocking, Preparing, Calling, Writing, Helping, Inherited"},
+		{"Idle", "It makes no call. Its exit may wait for a copy, and other calls while memory is freed.", "Probing, Blocking, Preparing, Calling, Helping, Inherited"},
 		{"Probing", "It looks at the file that the guest opens. Then the ledger decides.", "Idle"},
 		{"Blocking", "It blocks the signals of `rt_sigtimedwait`, so that the call overtakes none.", "Idle"},
 		{"Preparing", "It maps the pages that the guest's call needs.", "Idle, Calling"},
-		{"Calling", "It makes the guest's call, or has the answer of a held one.", "Idle"},
-		{"Writing", "It makes the oldest held call.", "Idle"},
+		{"Calling", "It makes the guest's call.", "Idle"},
 		{"Helping", "It works for the agent, for example to free memory.", "Idle"},
-		{"Inherited", "It is in a call of an earlier agent, which the host or the journal may name.", "Idle, Calling, Writing"},
+		{"Inherited", "It is in a call of an earlier agent, which the host or the journal may name.", "Idle, Calling"},
 	},
 	"host": {
 		{"Computing", "It is in no call that the agent knows.", "AtHome, Parked, Uncopied, Answered, Kept, Retired"},

@@ -115,7 +115,6 @@ func (h *host) Cancel(tid id.HomePID, seq id.Seq) {
 		if !l.home.deaf {
 			m.Cancel(tid, seq)
 		}
-		l.home.cancelledAt = h.w.now
 		l.home.deaf = false
 	})
 }

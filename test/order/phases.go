@@ -234,9 +234,7 @@ func (h *home) land(wait waiter, s *snapshot, partial bool, lost func() bool) bo
 	if err != nil || replaces && !h.commit(c, s) {
 		return false
 	}
-	h.m.Hurry(1)
-	wait(func() bool { return !h.m.HasDue() || lost() })
-	h.m.Hurry(-1)
+	wait(always)
 	if lost() {
 		return false
 	}

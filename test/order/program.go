@@ -160,7 +160,7 @@ var ops = map[string]op{
 	"tell":      {nr: abi.SysRtSigqueueinfo, args: [6]uint64{uint64(leader), sigRead, page}},
 	"overruns":  {nr: syscall.SYS_TIMER_GETOVERRUN},
 	"view":      {nr: syscall.SYS_GETSID}, // stands for homeend.OnlyAtHome
-	"load":      {nr: syscall.SYS_UMASK},  // stands for homeend.Loads
+	"load":      {nr: syscall.SYS_UMASK},  // stands for homeend.Harmless
 	"touch":     {nr: touchNr},
 	"swap":      {nr: abi.SysRtSigaction, args: [6]uint64{sigProcess, page, 0, 8}},
 	"disarm":    {nr: abi.SysRtSigaction, args: [6]uint64{abi.SIGTERM, page, 0, 8}},
@@ -285,6 +285,7 @@ func (p *process) complete(t *task, ret int64, handlers []abi.Siginfo) {
 		}
 		p.streams[fd] += string(p.pages[t.tid][:ret])
 		p.checkStream(fd, kindOf(fd) <= fdTimed)
+		p.checkWritten(fd)
 	case t.regs.OrigRAX == syscall.SYS_OPEN:
 		p.open[ret] = true
 		if o.args[1]&syscall.O_TRUNC != 0 {
@@ -292,6 +293,7 @@ func (p *process) complete(t *task, ret int64, handlers []abi.Siginfo) {
 		}
 	case o.nr == abi.SysFtruncate:
 		p.streams[fd] += truncation
+		p.checkWritten(fd)
 	case o.nr == abi.SysClose:
 		p.open[fd] = false
 	case o.nr == abi.SysMmap:
@@ -325,6 +327,13 @@ func (p *process) checkStream(fd uint64, all bool) {
 	}
 	if !strings.HasPrefix(mine, theirs) || all && mine != theirs {
 		broken(LawOnce, fmt.Sprintf("descriptor %d has transferred %q, but the program knows of %q", fd, theirs, mine))
+	}
+}
+
+// checkWritten is called when a call on fd returns. Only a guest without a copy may be ahead of the world.
+func (p *process) checkWritten(fd uint64) {
+	if p.isGuest && p.w.stay.store.IsValid() && len(p.w.things.streams[fd]) < len(p.streams[fd]) && !p.w.things.failed[fd] {
+		p.sees(LawWritten, fmt.Sprintf("descriptor %d has transferred %q, but the program knows of %q", fd, p.w.things.streams[fd], p.streams[fd]))
 	}
 }
 

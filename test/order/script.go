@@ -215,18 +215,18 @@ var concerned = func() (names []string) {
 
 // concerns has, for a call, the groups of faults that are most likely to harm it.
 var concerns = map[string][][]string{
-	"pipe": {{"reader leaves"}, {"reader leaves", "link is cut", signalsProcess}, {fixedPipe, hostSilent},
-		{terminates, fixedPipe}, {"non-blocking pipe keeps room for"}, {"pipe keeps room for"}},
+	"pipe":     {{"reader leaves"}, {"reader leaves", "link is cut", signalsProcess}, {hostSilent}, {terminates}},
 	"sigwait":  {{signalsAwaited}, {signalsAwaited, confirms}, {"awaited timer"}},
 	"sigtimed": {{signalsAwaited}, {ticks, copies}},
 	"timed":    {{ticks, signalsAwaited}},
 	"semop":    {{signalsAwaited}, {signalsAwaited, "semaphore is removed"}},
-	"log": {{skipsSerial}, {diskFull}, {diskFull, "recall"}, {readerWaits}, {stops, hostSilent}, {stops, "recall"},
-		{homeDies, "link is cut"}, {"shadow frees memory"}, {"SIGKILL", hostSilent}},
+	"log": {{skipsSerial}, {stops, hostSilent}, {stops, "recall"},
+		{homeDies, "link is cut"}, {"shadow frees memory"}, {hostSilent}},
+	"input":    {{inputChanges}, {inputChanges, "copy is torn"}},
 	"overruns": {{signalsTimer}},
 	"nap":      {{copies}, {copies, hostDies}},
 	"sleep":    {{"shadow frees memory"}, {copies}},
-	"remap":    {{copies}, {stopsParked}},
+	"remap":    {{copies}, {"copy is torn"}, {hostSilent}, {stopsParked}},
 	"open":     {{homeDies}, {hostSilent}, {"guest is killed"}},
 	"replace":  {{homeDies}},
 	"truncate": {{copies}},
@@ -323,12 +323,6 @@ func (w *world) finish() {
 // lastResort returns the next step of a world that rests. The peers come last, so no law can rely on them.
 func (w *world) lastResort() step {
 	p := w.current()
-	if w.things.pipe.crowded && w.things.pipe.fixed && w.now > w.busyAt+2*time.Second {
-		if hasHome(w) && len(w.steps) == 0 {
-			w.stay.home.checkStall()
-		}
-		return step{name: "reader reads", do: w.things.pipe.drain}
-	}
 	if fire := w.nextTimer(); fire != nil && (w.now < w.busyAt+5*time.Second || len(w.steps) > 0) {
 		return step{name: "time", do: fire}
 	} else if p == nil {

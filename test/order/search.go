@@ -105,8 +105,8 @@ func (w *world) noteState() {
 	}
 	y := w.stay
 	some := func(is func(*task) bool) bool { return slices.ContainsFunc(y.guest.tasks, is) }
-	w.situation.addFlags(y.fragile, y.lateError != 0, y.store.exits, y.store.taking,
-		w.stopped && y.home.m.HasDue(), y.home.relays != [descriptors]bool{}, len(y.home.m.Withheld()) > 0,
+	w.situation.addFlags(y.fragile, y.store.taking,
+		len(y.home.m.Withheld()) > 0,
 		some(func(t *task) bool { return y.host.m.State(t.tid) == hostend.Spared }),
 		some(func(t *task) bool { return t.wait.until != 0 }),
 		some(func(t *task) bool { return t.wait.homeward }),

@@ -19,17 +19,16 @@ type away struct {
 	home *home // nil while that agent is dead
 	host *host
 
-	state     stay.State // in the record
-	orders    stay.Order // the last number
-	stubs     []*stub
-	pending   []abi.Siginfo // for the shadow
-	ring      []homeend.Signal
-	popped    uint32
-	rung      bool
-	stirred   bool
-	outdated  bool
-	lateError uint64 // the descriptor of a held write that has failed, or 0
-	store     store
+	state    stay.State // in the record
+	orders   stay.Order // the last number
+	stubs    []*stub
+	pending  []abi.Siginfo // for the shadow
+	ring     []homeend.Signal
+	popped   uint32
+	rung     bool
+	stirred  bool
+	outdated bool
+	store    store
 
 	guest   *process // nil when it has ended
 	final   *process // the guest, also then
@@ -71,7 +70,7 @@ func (w *world) leave() {
 	first := p.capture(p.tasks)
 	first.Stopped = w.stopped
 	if w.script.Protect {
-		y.store = store{begun: true, snapshot: first.clone(), Copy: homeend.Copy{Number: hostend.FirstCopy}}
+		y.store = store{begun: true, end: 1, snapshot: first.clone(), Copy: homeend.Copy{Number: hostend.FirstCopy}}
 	}
 	if y.guest = w.restore(first, true); w.visit != nil {
 		y.guest.pages = w.visit.lastRound()
@@ -157,9 +156,6 @@ func (y *away) exit() {
 
 // arrive lets the process continue at home from s, with the signals that wait there.
 func (y *away) arrive(s *snapshot, taken []homeend.Signal) {
-	if y.lateError != 0 && y.store.IsValid() {
-		broken(LawErrors, "the process continues at home")
-	}
 	p := y.w.restore(s, false)
 	for _, sig := range slices.Concat(taken, y.ring) {
 		if !sig.Directed {
@@ -181,7 +177,7 @@ func (y *away) arrive(s *snapshot, taken []homeend.Signal) {
 
 // checkCopy checks that no file has what a takeover would take back.
 func (y *away) checkCopy() {
-	for fd := fdLog; fd < fdPipe && y.store.snapshot != nil && !y.store.exits && y.w.had[skipsSerial] == 0; fd++ {
+	for fd := fdLog; fd < fdPipe && y.store.snapshot != nil && y.w.had[skipsSerial] == 0; fd++ {
 		if !y.w.things.failed[fd] && !strings.HasPrefix(y.store.snapshot.streams[fd], y.w.things.streams[fd][:max(len(y.w.things.streams[fd])-dataSize, 0)]) {
 			broken(LawFinal, fmt.Sprintf("descriptor %d has output that the copy lacks", fd))
 		}
@@ -204,7 +200,7 @@ func (y *away) checkRest() {
 			broken(LawOnce, "a slot keeps the result of the agent's call")
 		}
 		// The exit of a thread dies with the host's agent. The move home then removes that thread.
-		if s.exited != (y.guest.task(s.tid) == nil) && y.w.had[hostDies] == 0 && !y.home.m.Holds() {
+		if s.exited != (y.guest.task(s.tid) == nil) && y.w.had[hostDies] == 0 && !y.awaitsCopyToExit(s) {
 			broken(LawThreads, fmt.Sprintf("only one of them has thread %d", s.tid))
 		}
 	}
@@ -216,7 +212,12 @@ func (y *away) checkRest() {
 	}
 }
 
-// checkStopped checks a stay that rests while the process is stopped. Only a write to a pipe can delay its end.
+// awaitsCopyToExit reports whether the copy needs the thread s, which has ended on the host.
+func (y *away) awaitsCopyToExit(s *stub) bool {
+	return !s.exited && y.home.m.Protects() && y.home.m.Has(s.tid, func(nr uint32) bool { return nr == abi.SysExit })
+}
+
+// checkStopped checks a stay that rests while the process is stopped.
 func (y *away) checkStopped() {
 	if hasHost(y.w) && y.host.link != nil && y.host.freezes == 0 && !y.guest.halted {
 		broken(LawRests, "only the shadow is stopped")

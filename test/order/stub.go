@@ -53,8 +53,7 @@ func (s *stub) mask() (set uint64) {
 }
 
 func (s *stub) isReady() bool {
-	x := &s.y.w.things
-	return x.isReady(s.call, s.y.pending) && !(s.writesHeldToPipe() && x.pipe.blocks())
+	return s.y.w.things.isReady(s.call, s.y.pending)
 }
 
 func (s *stub) canRun() bool {
@@ -102,17 +101,6 @@ func (s *stub) execute() {
 		y.stubs = append(y.stubs, &stub{y: y, tid: id.HomePID(c.Args[1])})
 		s.slot.Ret, s.passed = int64(c.Args[1]), true
 	default:
-		if s.failsOnDisk() {
-			s.slot.Ret, s.passed = -abi.ENOSPC, true
-			return
-		}
-		if s.writesHeldToPipe() {
-			c.Args[2] = uint64(y.w.things.pipe.admit(int(c.Args[2])))
-			if c.Args[2] == 0 {
-				s.slot.Ret, s.passed = -abi.EAGAIN, true
-				return
-			}
-		}
 		if s.aimed || c.Nr == abi.SysWrite {
 			to = &s.pending
 		} else if c.Nr == abi.SysClose && !s.own && c.Args[0] == fdWatched+2 && y.w.things.open[c.Args[0]] && y.guest != nil { // the watcher reads the log
@@ -128,7 +116,6 @@ func (s *stub) act() { s.y.home.act() }
 
 func (s *stub) Slot() homeend.Slot {
 	at := s.slot
-	at.Unmaps = s.call != nil && s.call.Nr == abi.SysMunmap
 	if !at.Saved {
 		at.Result = at.Ret
 	}
@@ -138,11 +125,7 @@ func (s *stub) Slot() homeend.Slot {
 func (s *stub) Exists() bool { return !s.exited }
 func (s *stub) Sleeps() bool { return s.call != nil && s.begun && !s.canRun() }
 func (s *stub) Probed() ledger.Descriptor {
-	return ledger.Descriptor{Type: ledger.Disk, Watched: s.tid == 3}
-}
-
-func (s *stub) Prepare(c *homeend.Call) bool {
-	return c.Nr != abi.SysWrite || !s.y.home.relays[c.Args[0]]
+	return ledger.Descriptor{Type: ledger.Disk, File: ledger.File{Inode: fdWatched}, Watched: s.tid == 3}
 }
 
 func (s *stub) Save() {
@@ -155,9 +138,9 @@ func (s *stub) Restore() {
 	s.slot.Ret, s.slot.Saved = s.slot.Result, false
 }
 
-func (s *stub) Answer(seq id.Seq, ret int64, input []byte) {
+func (s *stub) Answer(seq id.Seq, ret int64) {
 	s.act()
-	s.slot.Seq, s.slot.Ret, s.slot.Saved, s.last, s.short = seq, ret, false, &sysCall{moved: input}, false
+	s.slot.Seq, s.slot.Ret, s.slot.Saved, s.last, s.short = seq, ret, false, &sysCall{}, false
 }
 
 func (s *stub) Lose(c *homeend.Call) int64 {
@@ -196,7 +179,7 @@ func (s *stub) Pass() {
 		s.short = s.short || c.Nr == abi.SysKill && s.y.w.stopped && s.slot.Ret == 0
 	case s.begun:
 		s.slot.Ret, s.short = c.interrupted(), c.Nr == abi.SysRead && len(c.moved) > 0
-	case s.y.w.stopped && kindOf(c.Args[0]) != fdPipe && (c.Nr == abi.SysWrite || s.own):
+	case s.y.w.stopped && kindOf(c.Args[0]) != fdPipe && c.Nr == abi.SysWrite:
 		s.execute()
 	default:
 		s.slot.Ret = -abi.ERestartNoInt
@@ -219,13 +202,11 @@ func (s *stub) Examine(c *homeend.Call) homeend.Nature {
 	case syscall.SYS_GETSID:
 		return homeend.OnlyAtHome
 	case syscall.SYS_UMASK:
-		return homeend.Loads
+		return homeend.Harmless
 	case abi.SysRtSigaction:
-		if c.Args[0] == abi.SIGTERM {
-			c.In = []homeproxy.Blob{{Data: make([]byte, 32)}} // SIG_DFL
-			return homeend.Disarms
+		if c.Args[0] != abi.SIGTERM {
+			return homeend.Harmless
 		}
-		return homeend.Swaps
 	}
 	if c.Nr != abi.SysKill {
 		return homeend.Plain
@@ -250,13 +231,6 @@ func (s *stub) Probe(*homeend.Call) homeend.Work { return s.help(abi.SysNewfstat
 func (s *stub) Block(_, set uint64) homeend.Work {
 	k := s.help(abi.SysGetpid)
 	k.blocks = set
-	return k
-}
-
-func (s *stub) Output(e ledger.Entry) homeend.Work {
-	s.y.home.checkOutput(e)
-	k := s.help(e.Nr)
-	k.Args, k.In = [6]uint64{uint64(e.FD), 0, uint64(len(e.Data))}, []homeproxy.Blob{{Data: e.Data}}
 	return k
 }
 
@@ -286,7 +260,6 @@ func (k *work) Start() homeend.State {
 	if k.Nr != abi.SysRtSigtimedwait {
 		s.blocked = k.blocks
 	}
-	s.slot.Count++
 	s.slot.Busy, s.call, s.begun, s.passed, s.own, s.aimed = true, c, false, false, k.Seq == 0, k.Aimed
 	return state
 }
@@ -294,9 +267,6 @@ func (k *work) Start() homeend.State {
 func (k *work) Result() (homeproxy.Result, bool) {
 	s, ret := k.s, k.s.Slot().Result
 	if k.Seq == 0 {
-		if s.slot.Ret == -abi.ENOSPC {
-			s.y.home.keepError(k.Args[0])
-		}
 		return homeproxy.Result{}, true
 	}
 	if s.blocked = 0; k.Nr == abi.SysClone && ret > 0 && !s.y.home.has[ret] {
@@ -308,7 +278,7 @@ func (k *work) Result() (homeproxy.Result, bool) {
 func (k *work) Complete(res *homeproxy.Result, used bool) {
 	h := k.s.y.home
 	if !used && (h.link != nil || h.taking && h.runs("takeover")) {
-		broken(LawErrors, "the shadow does not learn that its result is used")
+		broken(LawOnce, "the shadow does not learn that its result is used")
 	}
 	if k.Nr == syscall.SYS_OPEN && res.Ret > 0 && k.Copy == 0 && !k.Repeated && h.m.Protects() && h.opened != int32(res.Ret) {
 		broken(LawFinal, "the shadow does not learn of a descriptor that a takeover would close")

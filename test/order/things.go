@@ -17,9 +17,7 @@ type things struct {
 	failed  [descriptors]bool     // the process gets a late error
 	ready   [mostThreads + 1]bool // a peer lets the thread's blocking call make one step
 	broken  bool                  // the pipes have no reader
-	pipe    pipe
-	removed bool // the semaphore
-	disk    disk
+	removed bool                  // the semaphore
 	sent    [signals]int
 	second  [mostThreads + 1]bool // as in memory
 	count   uint64
@@ -158,7 +156,7 @@ func (x *things) signal(sig, code int) abi.Siginfo {
 
 func (x *things) Describe(fd int32) ledger.Descriptor {
 	fd = int32(resolve(uint64(fd), x.second))
-	d := ledger.Descriptor{File: ledger.File{Inode: uint64(fd)}, Position: int64(len(x.streams[fd])), Writes: true, Appending: true}
+	d := ledger.Descriptor{File: ledger.File{Inode: uint64(fd)}, Position: int64(len(x.streams[fd])), Writes: true}
 	switch kind := kindOf(uint64(fd)); {
 	case kind == fdPipe, kind == fdFeed:
 		d.Type, d.Writes = ledger.Pipe, kind == fdPipe
@@ -172,36 +170,16 @@ func (x *things) Describe(fd int32) ledger.Descriptor {
 	return d
 }
 
-func (x *things) Room(fd int32, d ledger.Descriptor) int {
-	if d.Type == ledger.Pipe && (x.broken || len(x.streams[fd]) == 2*dataSize) { // so that some writes are effects
-		return 0
-	}
-	return mem.PageSize
-}
+func (*things) Watched(fd int32, _ ledger.Event) bool { return fd == fdWatched+2 }
+func (*things) SetsAtime(int32) bool                  { return false }
+func (*things) Alone(int32) bool                      { return true }
+func (*things) Unlocks(int32, ledger.Descriptor) bool { return false }
+func (*things) Idle(int32, bool) bool                 { return false }
+func (*things) Private(int32) bool                    { return true }
 
-func (*things) Watched(fd int32, _ ledger.Event) bool  { return fd == fdWatched+2 }
-func (*things) Find([]byte) ledger.Descriptor          { return ledger.Descriptor{} }
-func (*things) SetsAtime(int32) bool                   { return false }
-func (*things) Watches() bool                          { return false }
-func (*things) Alone(int32) bool                       { return true }
-func (*things) RoomAtEnd(int32, ledger.Descriptor) int { return 1 << 20 }
-func (*things) Unlocks(int32, ledger.Descriptor) bool  { return false }
-func (*things) Idle(int32, bool) bool                  { return false }
-func (*things) Now(int) int64                          { return 0 }
-func (*things) MayTruncate(int32) bool                 { return true }
-func (*things) Private(int32) bool                     { return true }
-
-func (*things) Locate(_ int32, _ ledger.Descriptor, name []byte) []byte { return name }
+func (*things) Locate(ledger.Call) string { return "/f" }
 
 func (x *things) Twins(fd int32) []int32 { return []int32{int32(resolve(uint64(fd), x.second))} }
 
 // inputAt returns the nth byte of each input.
 func inputAt(n int) byte { return 'A' + byte(n%26) }
-
-// Peek looks into a full pipe that has room for two reads.
-func (x *things) Peek(fd int32, skip, n int) (got ledger.Peeked) {
-	for i := skip; i < min(skip+n, 2*dataSize); i++ {
-		got.Data, got.Presses = append(got.Data, inputAt(len(x.streams[fd])+i)), skip > 0
-	}
-	return got
-}

@@ -146,8 +146,8 @@ ret = poll(None, 0, -1); gate("end"); print(ret)`)
 	}
 }
 
-// TestStoppedWithHeldOutput: a stopped process comes home, although its writes and a close are held.
-func TestStoppedWithHeldOutput(t *testing.T) {
+// TestStoppedWhileWriting: a process that is stopped among its writes comes home, and has made each once.
+func TestStoppedWhileWriting(t *testing.T) {
 	s := startTrial(t, `
 log, other, turns = open("log", "ab", 0), open("other", "wb", 0), open(os.__file__, "rb", 0)
 stop, n = [], 0

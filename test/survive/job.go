@@ -72,7 +72,6 @@ func (m Mix) args() (args []string) {
 // Watch says how a job is observed.
 type Watch struct {
 	Terminal bool // it prints to a terminal, not to a pipe
-	Strict   bool // the terminal may repeat no line
 }
 
 // Job is a run of job.c.
@@ -104,7 +103,7 @@ func (s *Site) Start(home id.Node, m Mix, w Watch) (*Job, error) {
 	if w.Terminal {
 		m = m.With(Mix{"stdin": 0})
 	}
-	j := &Job{Home: home, site: s, mix: m, dir: dir, gone: make(chan struct{}), ledger: ledger{mayRepeat: w.Terminal && !w.Strict}}
+	j := &Job{Home: home, site: s, mix: m, dir: dir, gone: make(chan struct{})}
 	echo, err := net.Listen("unix", dir.file("echo"))
 	if err != nil {
 		return nil, err

@@ -25,7 +25,6 @@ const (
 
 // Kills describes a series of takeovers.
 type Kills struct {
-	Protect   config.Protect
 	CopyEvery time.Duration // 0: the default
 	Jobs      int           // that run at the same time, and share each cut
 	Blows     []Blow        // one for each round; the list repeats
@@ -36,7 +35,7 @@ type Kills struct {
 // Run moves jobs to a host and strikes at a random moment, until home has reported enough takeovers.
 // It returns their number by blow.
 func (k Kills) Run(ctx context.Context) (count map[Blow]int, err error) {
-	s, err := Up(lab.Options{Name: "kills", Nodes: 3, Protect: string(k.Protect), Configure: func(_ id.Node, c *config.Config) {
+	s, err := Up(lab.Options{Name: "kills", Nodes: 3, Configure: func(_ id.Node, c *config.Config) {
 		c.CopyEvery = config.Duration(k.CopyEvery)
 	}})
 	if err != nil {
@@ -67,7 +66,7 @@ func (k Kills) Run(ctx context.Context) (count map[Blow]int, err error) {
 					host, spare = spare, host
 				}
 			}
-			// Half of the jobs end on a host, where they have output that home holds.
+			// Half of the jobs end on a host.
 			return each(jobs[:len(jobs)/2], func(j *Job) error { return j.send(host) })
 		})
 		if err == nil && total == before {
@@ -114,14 +113,14 @@ func (s *Site) strike(jobs []*Job, host id.Node, blow Blow, r *rand.Rand) error 
 	return errors.Join(err, each(jobs, func(j *Job) error { return j.advance(3) }))
 }
 
-// WithoutOutbox kills a guest whose home holds no output. It returns nil if the check notices that.
-func WithoutOutbox() (err error) {
-	s, err := Up(lab.Options{Name: "outbox"})
+// WithoutCopies kills a guest whose effects have waited for no copy. It returns nil if the check notices that.
+func WithoutCopies() (err error) {
+	s, err := Up(lab.Options{Name: "uncopied"})
 	if err != nil {
 		return err
 	}
 	defer func() { err = errors.Join(err, s.Down()) }()
-	if err := s.Arm("n1", "outbox-off error"); err != nil {
+	if err := s.Arm("n1", "effect-without-copy error"); err != nil {
 		return err
 	}
 	err = s.withJobs(Watch{}, []Mix{Quiet()}, func(jobs []*Job) error {
@@ -135,7 +134,7 @@ func WithoutOutbox() (err error) {
 	if errors.Is(err, ErrWrong) {
 		return nil
 	}
-	return errors.Join(errors.New("without the outbox the output must be wrong, and it is not"), err)
+	return errors.Join(errors.New("without copies the output must be wrong, and it is not"), err)
 }
 
 // killPrinting moves a job to n2, and kills its guest after it has printed some lines there.
@@ -151,19 +150,15 @@ func (s *Site) killPrinting(j *Job) error {
 	return fmt.Errorf("process %d does not stay on n2\n%s", j.PID, s.says("n1", j.PID))
 }
 
-// Terminal kills the guest of a job that prints to a terminal. With protect = "on" lines may repeat,
-// after one notice for each takeover. With "strict" the terminal shows nothing of it.
-func Terminal(protect config.Protect) (err error) {
-	s, err := Up(lab.Options{Name: "terminal", Protect: string(protect)})
+// Terminal kills the guests of jobs that print to a terminal. The terminal shows nothing of that.
+func Terminal() (err error) {
+	s, err := Up(lab.Options{Name: "terminal"})
 	if err != nil {
 		return err
 	}
 	defer func() { err = errors.Join(err, s.Down()) }()
 	const kills = 3
-	strict := protect == config.ProtectStrict
-	var started []*Job
-	err = s.withJobs(Watch{Terminal: true, Strict: strict}, []Mix{Quiet(), Full()}, func(jobs []*Job) error {
-		started = jobs
+	return s.withJobs(Watch{Terminal: true}, []Mix{Quiet(), Full()}, func(jobs []*Job) error {
 		return each(jobs, func(j *Job) (err error) {
 			for i := 0; i < kills && err == nil; i++ {
 				err = s.killPrinting(j)
@@ -171,16 +166,4 @@ func Terminal(protect config.Protect) (err error) {
 			return err
 		})
 	})
-	if err != nil {
-		return err
-	}
-	for _, j := range started {
-		if j.ledger.notices > kills {
-			return fmt.Errorf("%d notices for %d takeovers", j.ledger.notices, kills)
-		}
-	}
-	if !strict && started[0].ledger.repeated == 0 {
-		return errors.New("no line was repeated, so the terminal did not get its output at once")
-	}
-	return nil
 }

@@ -23,13 +23,8 @@ func word(n uint64) uint64 { return mix(1, n) }
 
 // ledger checks the lines of job.c.
 type ledger struct {
-	mayRepeat bool // a notice of mosix allows the next line to be an earlier one
-
-	steps    []entry
-	ended    bool
-	noticed  bool // the previous line was a notice
-	notices  int
-	repeated int // lines that were taken back after notices
+	steps []entry
+	ended bool
 }
 
 type entry struct{ clock, hash uint64 }
@@ -39,23 +34,12 @@ func (l *ledger) add(line string) error {
 	var e entry
 	var tsc, random, signals uint64
 	switch _, err := fmt.Sscanf(line, "%d %d %d %d %d %d", &step, &e.clock, &tsc, &random, &signals, &e.hash); {
-	case l.mayRepeat && line == "": // a notice begins on a line of its own
-		return nil
-	case l.mayRepeat && strings.HasPrefix(line, "mosix"):
-		l.noticed = true
-		l.notices++
-		return nil
 	case !l.ended && line == fmt.Sprint("end ", len(l.steps)):
 		l.ended = true
 		return nil
 	case err != nil || l.ended:
 		return wrongf("after %d steps the job prints %q", len(l.steps), line)
 	}
-	if l.noticed && step >= 0 && step < len(l.steps) {
-		l.repeated += len(l.steps) - step
-		l.steps = l.steps[:step]
-	}
-	l.noticed = false
 	var last entry
 	if len(l.steps) > 0 {
 		last = l.steps[len(l.steps)-1]

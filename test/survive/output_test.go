@@ -13,16 +13,15 @@ import (
 	"mosix/test/cluster"
 )
 
-// TestHeldOutput plays the scenes of testdata/output.py in one lab. The last one cuts its link.
-func TestHeldOutput(t *testing.T) {
+// TestOutputAndInputs plays the scenes of testdata/output.py in one lab. The last one cuts its link.
+func TestOutputAndInputs(t *testing.T) {
 	need(t, Python)
 	rarely := func(_ id.Node, c *config.Config) { c.CopyEvery = config.Duration(time.Hour) }
 	site, err := Up(lab.Options{Name: "output", Configure: rarely})
 	must(t, err)
 	t.Cleanup(func() { must(t, site.Down()) })
-	site.ExpectErrors("before it was told that a write had failed")
-	for _, scene := range strings.Fields(`save killed posix_lock threads stalled_terminal full_disk failed_write
-		changed_input changed_input_is_told`) {
+	for _, scene := range strings.Fields(`written killed threads reserved_room read_input opened_input mapped_input listed_input
+		missing_input cached_input changed_input_is_told`) {
 		t.Run(scene, func(t *testing.T) {
 			dir, err := site.newDir("n1")
 			must(t, err)
@@ -45,11 +44,11 @@ func TestHeldOutput(t *testing.T) {
 	}
 }
 
-// help does what a scene of output.py cannot do as a user. Only the counts of copies have an answer.
+// help does what a scene of output.py cannot do as a user. Only the count of copies has an answer.
 func (s trial) help(what string) float64 {
 	switch what {
-	case "forced", "periodic":
-		return s.metric("n2", fmt.Sprintf("mosix_copy_stop_seconds_count{kind=%q}", what))
+	case "periodic":
+		return s.metric("n2", `mosix_copy_stop_seconds_count{kind="periodic"}`)
 	case "lose":
 		must(s.t, s.KillGuests("n2"))
 	case "cut":

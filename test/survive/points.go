@@ -7,7 +7,6 @@ import (
 	"slices"
 	"strings"
 
-	"mosix/internal/config"
 	"mosix/internal/fault"
 	"mosix/internal/id"
 	"mosix/lab"
@@ -54,11 +53,11 @@ func Crashes(victims ...Victim) (list []Crash) {
 const FragileGuest = "or injected a call"
 
 // RunCrashes runs each crash with new jobs, and calls report with its result.
-func RunCrashes(ctx context.Context, protect config.Protect, list []Crash, report func(Crash, error)) (err error) {
+func RunCrashes(ctx context.Context, list []Crash, report func(Crash, error)) (err error) {
 	var s *Site
 	for i, c := range list {
 		if s == nil {
-			if s, err = Up(lab.Options{Name: "points", Protect: string(protect)}); err != nil {
+			if s, err = Up(lab.Options{Name: "points"}); err != nil {
 				return err
 			}
 			s.ExpectErrors(FragileGuest)

@@ -81,7 +81,7 @@ print(); gate("go"); work(5); gate("more"); work(30); gate("end"); print(set(m[:
 	}
 }
 
-// TestLoadsNeedNoCopy: a load from anchored memory forces no copy. But it does not overtake held output, and a
+// TestLoadsNeedNoCopy: a load from anchored memory forces no copy. But it does not overtake a write, and a
 // store that follows it through another register is still made once.
 func TestLoadsNeedNoCopy(t *testing.T) {
 	s := startTrial(t, `

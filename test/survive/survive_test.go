@@ -40,7 +40,7 @@ func TestCrashes(t *testing.T) {
 		t.Fatal("there is no fault point of a copy or a takeover")
 	}
 	list = append(list, Crash{"copy-after-final", HostAgent})
-	must(t, RunCrashes(t.Context(), config.ProtectOn, list, func(c Crash, err error) {
+	must(t, RunCrashes(t.Context(), list, func(c Crash, err error) {
 		if err != nil {
 			t.Errorf("%v: %v", c, err)
 		}
@@ -48,10 +48,10 @@ func TestCrashes(t *testing.T) {
 }
 
 func TestKills(t *testing.T) {
-	for protect, last := range map[config.Protect]Blow{config.ProtectOn: Cut, config.ProtectStrict: Power} {
-		t.Run(string(protect), func(t *testing.T) {
+	for _, last := range []Blow{Cut, Power} {
+		t.Run(string(last), func(t *testing.T) {
 			need(t)
-			count, err := Kills{Protect: protect, Jobs: 4, Blows: []Blow{Kill, Kill, last}, Seed: 1}.Run(t.Context())
+			count, err := Kills{Jobs: 4, Blows: []Blow{Kill, Kill, last}, Seed: 1}.Run(t.Context())
 			must(t, err)
 			if count[Kill] == 0 || count[last] == 0 {
 				t.Errorf("takeovers: %v", count)
@@ -72,18 +72,14 @@ func TestSignalsDuringSilence(t *testing.T) {
 	}))
 }
 
-func TestWithoutOutbox(t *testing.T) {
+func TestEffectsWithoutCopies(t *testing.T) {
 	need(t)
-	must(t, WithoutOutbox())
+	must(t, WithoutCopies())
 }
 
 func TestTerminal(t *testing.T) {
-	for _, protect := range []config.Protect{config.ProtectOn, config.ProtectStrict} {
-		t.Run(string(protect), func(t *testing.T) {
-			need(t)
-			must(t, Terminal(protect))
-		})
-	}
+	need(t)
+	must(t, Terminal())
 }
 
 func TestPool(t *testing.T) {
@@ -118,20 +114,17 @@ func TestLedger(t *testing.T) {
 	}
 	a, b, notice := history(1), history(2), "mosix: a notice"
 	for name, c := range map[string]struct {
-		mayRepeat, ok bool
-		lines         []string
+		ok    bool
+		lines []string
 	}{
-		"whole":              {false, true, []string{a[0], a[1], a[2], "end 3"}},
-		"lost":               {false, false, []string{a[0], a[2]}},
-		"lost last line":     {false, false, []string{a[0], a[1], "end 3"}},
-		"spliced":            {false, false, []string{a[0], a[1], b[2]}},
-		"notice":             {false, false, []string{a[0], notice}},
-		"repeated":           {true, true, []string{a[0], a[1], notice, b[1], b[2], "end 3"}},
-		"repeated silently":  {true, false, []string{a[0], a[1], b[1]}},
-		"lost after notice":  {true, false, []string{a[0], notice, a[2]}},
-		"repeated too often": {true, false, []string{a[0], a[1], notice, b[1], b[1]}},
+		"whole":          {true, []string{a[0], a[1], a[2], "end 3"}},
+		"lost":           {false, []string{a[0], a[2]}},
+		"lost last line": {false, []string{a[0], a[1], "end 3"}},
+		"spliced":        {false, []string{a[0], a[1], b[2]}},
+		"notice":         {false, []string{a[0], notice}},
+		"repeated":       {false, []string{a[0], a[1], b[1]}},
 	} {
-		l := ledger{mayRepeat: c.mayRepeat}
+		l := ledger{}
 		var err error
 		for _, line := range c.lines {
 			err = errors.Join(err, l.add(line))

@@ -19,19 +19,12 @@ import (
 // takeover must have undone. The random sizes and choices differ after the takeover.
 func TestWithoutCopies(t *testing.T) {
 	for name, x := range map[string]struct{ before, step, after string }{
-		"a pipe with one reader": {`
-r, w = os.pipe(); text = os.urandom(60000); os.write(w, text); os.close(w); got = b""`,
-			`got += os.read(r, 1 + os.urandom(1)[0])`,
-			`got + os.read(r, 1 << 20) == text and os.read(r, 1) == b""`},
 		"dup2": {`
 open("text", "wb").write(bytes(range(200))); fds = [os.open("text", os.O_RDONLY) for _ in "ab"]; own = os.dup(fds[0]); now, counts = 0, [0, 0]`,
 			`assert os.read(own, 1)[0] == counts[now] and os.get_inheritable(own) == now; counts[now] += 1; now = os.urandom(1)[0] % 2; os.dup2(fds[now], own, now)`,
 			`[os.lseek(fd, 0, 1) for fd in fds] == counts`},
 		"an unlinked file": {`
 fd = os.open("gone", os.O_RDWR | os.O_CREAT); os.unlink("gone")`, `os.ftruncate(fd, 0)`, `os.fstat(fd).st_size == 0`},
-		"seeks behind writes": {`
-fd = os.open("object", os.O_RDWR | os.O_CREAT)`, `os.write(fd, b"xyz"); assert os.lseek(fd, 0, 1) == n + 3 and os.lseek(fd, -2, 1) == n + 1`,
-			`os.pread(fd, 999, 0) == b"x" * 100 + b"yz"`},
 		"an eventfd in an epoll set": {`
 import select; fd = os.eventfd(5, os.EFD_NONBLOCK); events = select.epoll(); events.register(fd, select.EPOLLIN); count = 5`,
 			`os.eventfd_write(fd, 1); assert events.poll(9) and os.eventfd_read(fd) == count + 1; count = os.urandom(1)[0]; os.eventfd_write(fd, count)`,
@@ -39,16 +32,13 @@ import select; fd = os.eventfd(5, os.EFD_NONBLOCK); events = select.epoll(); eve
 		"handlers": {`
 got = []; signal.signal(signal.SIGUSR1, print)`, `signal.signal(signal.SIGUSR1, lambda *_, n=n: got.append(n))`,
 			`os.kill(os.getpid(), signal.SIGUSR1) or time.sleep(0.1) or got == [99]`},
-		"files of the system behind a write": {`
-log = open("log", "ab", 0)`, `log.write(b"x"); os.stat("/usr/bin"); open("/proc/meminfo").close()`, `log.write(b"x") and os.stat("log").st_size == 101`},
 	} {
 		t.Run(name, func(t *testing.T) {
 			s := startTrial(t, fmt.Sprintf("%s\nprint(); gate('go')\nfor n in range(100): %s\nos.getppid(); gate('end'); print(%s)", x.before, x.step, x.after))
 			s.awaitMark(1)
-			// A periodic copy can come between an open and its close. That close is held, and the next step waits for it.
 			forced := s.metric("n2", `mosix_copy_stop_seconds_count{kind="forced"}`)
-			if periodic := s.metric("n2", `mosix_copy_stop_seconds_count{kind="periodic"}`); forced > 2+periodic {
-				t.Errorf("100 steps have forced %g copies, beside %g periodic ones", forced, periodic)
+			if forced > 2 {
+				t.Errorf("100 steps have forced %g copies", forced)
 			}
 			if out := s.lose(); out != "True\n" {
 				t.Errorf("after the takeover: %q", out)
@@ -194,51 +184,10 @@ func (s trial) sendChild() {
 	must(s.t, errors.Join(err, s.send(s.t.Context(), pid, "n2")))
 }
 
-// TestHeldInputIsGone: no call and no other reader finds bytes in a pipe that the guest has read.
-func TestHeldInputIsGone(t *testing.T) {
-	s := startTrial(t, `
-import fcntl, select, termios
-pipes, (shared, w), (back, tell) = [os.pipe() for _ in range(5)], os.pipe(), os.pipe()
-os.write(w, b"12")
-for r, w in pipes: os.write(w, b"ab")
-if os.fork() == 0:
-    for r, _ in pipes: os.close(r)
-    os.write(tell, b"."); gate("end"); os.write(tell, os.read(shared, 1)); os._exit(0)
-for _, w in pipes: os.close(w)
-os.read(back, 1); events = select.epoll(); events.register(pipes[1][0]); print(); gate("go")
-for (r, _), left in zip(pipes, [
-        lambda r: select.select([r], [], [], 0)[0], lambda r: events.poll(0), lambda r: any(fcntl.ioctl(r, termios.FIONREAD, bytes(4))),
-        lambda r: select.select([os.dup(r)], [], [], 0)[0], lambda r: select.select([r], [], [], 0.01)[0]]):
-    assert os.read(r, 9) == b"ab" and not left(r), r
-first = os.read(shared, 1); os.getppid(); gate("end"); time.sleep(0.1); print(first + os.read(back, 1))`)
-	s.awaitMark(1)
-	must(t, s.touch("end"))
-	if out := s.rest(); out != "b'12'\n" {
-		t.Errorf("got %q", out)
-	}
-}
-
-// TestLentPages: a writer reuses the pages that it has lent to a pipe, because it knows the pipe's size.
-func TestLentPages(t *testing.T) {
-	s := startTrial(t, `
-r, w = os.pipe()
-if os.fork() == 0:
-    os.close(r); buffers = mmap.mmap(-1, 2 << 16); base = ctypes.addressof(ctypes.c_char.from_buffer(buffers))
-    for n in range(20):
-        at = base + (n % 2 << 16); end = at + 65536; ctypes.memset(at, n, 65536)
-        while at < end: at += ctypes.CDLL(None).vmsplice(w, (ctypes.c_size_t * 2)(at, end - at), 1, 0)
-    os._exit(0)
-os.close(w); print(); gate("go")
-print(b"".join(iter(lambda: time.sleep(0.002) or os.read(r, 16384), b"")) == b"".join(bytes([n]) * 65536 for n in range(20)))`)
-	if out := s.rest(); out != "True\n" {
-		t.Errorf("got %q", out)
-	}
-}
-
 // TestLongStream: home's memory does not grow with a stream through a guest, nor while its reader stalls.
 func TestLongStream(t *testing.T) {
 	const most = 200 << 20
-	size := soak.Size(32, 10240) << 20
+	size := soak.Size(8, 1024) << 20
 	s := startTrial(t, fmt.Sprintf(`
 import subprocess
 source = subprocess.Popen("head -c %d /dev/zero", shell=True, stdout=-1)

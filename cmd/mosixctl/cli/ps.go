@@ -40,7 +40,7 @@ while after the process came home for a system call.
 
 COPY is the age of the copy from which a process continues at home if its host is lost. With "none"
 the process would be lost; mosixctl explain says why. Only home knows the age, so a protected guest
-has "?" unless you give -A. With -o, LATE is how long output has waited for the next copy.
+has "?" unless you give -A.
 
 --wide adds columns. For a process that is away, CALLS is the number of system calls made at its
 home since it reached its current host. WAITS is the time that it waits for home per second of CPU
@@ -99,7 +99,6 @@ func (a *app) printProcesses(ps api.Processes, o psOptions) error {
 	}
 	sayOutages(remarks, ps.Processes)
 	if o.format == nil && a.Width > 0 {
-		sayLate(remarks, ps.Processes)
 	}
 	sayShortages(remarks, ps.Processes)
 	return nil

@@ -48,7 +48,6 @@ var psColumns = map[string]psColumn{
 	"calls":     {title: "CALLS", right: true, cell: func(p api.Process) string { return ifAway(p, strconv.FormatUint(p.ForwardedCalls, 10)) }},
 	"waits":     {title: "WAITS", right: true, cell: func(p api.Process) string { return ifAway(p, fmt.Sprintf("%.2fs", p.Talk)) }},
 	"copy":      {title: "COPY", right: true, cell: copyAge},
-	"late":      {title: "LATE", right: true, cell: lateness},
 	"in":        {title: "IN", cell: enclosure},
 	"unit":      {title: "UNIT", cell: func(p api.Process) string { return cmp.Or(p.Unit, "-") }},
 	"container": {title: "CONTAINER", cell: func(p api.Process) string { return cmp.Or(p.Container, "-") }},

@@ -15,9 +15,10 @@ import (
 )
 
 const protectHelp = `--protect says whether the command and all that it starts survive the loss of a host. With on, they
-continue from a copy at home; strict also repeats no line on a terminal. off saves the copies, which
-can fill home's link, but a process is then lost with its host. A queue runs such a job again. The
-flag replaces the key protect and your own rules, but not a rule of the administrator.`
+continue from a copy at home, and each write waits for such a copy. strict is another name for on.
+off saves the copies, which can fill home's link, but a process is then lost with its host. A queue
+runs such a job again. The flag replaces the key protect and your own rules, but not a rule of the
+administrator.`
 
 var completeProtect = cobra.FixedCompletions([]string{"on", "strict", "off"}, cobra.ShellCompDirectiveNoFileComp)
 

@@ -7,12 +7,10 @@ import (
 	"os"
 	"os/exec"
 	"time"
-
-	"mosix/internal/kern"
 )
 
 // collector copies the output of a job from pipes to files. If the job got the files directly, ">/dev/stderr" would
-// truncate its earlier output. Unlike the pipes of os/exec, these tell the agent that nothing waits for the output.
+// truncate its earlier output.
 type collector struct {
 	pipes []*os.File // the reading ends
 	ended chan error // one result for each
@@ -22,7 +20,7 @@ type collector struct {
 func (c *collector) start(cmd *exec.Cmd, files [2]*os.File) error {
 	c.ended = make(chan error, len(files))
 	for i, stream := range []*io.Writer{&cmd.Stdout, &cmd.Stderr} {
-		r, w, err := kern.CollectedPipe()
+		r, w, err := os.Pipe()
 		if err != nil {
 			return err
 		}

@@ -1,9 +1,9 @@
-"""output.py SCENE: a parent at home checks the held output of a child that it has moved to n2.
+"""output.py SCENE: a parent at home checks the output and the inputs of a child that it has moved to n2.
 
 The two take turns without a call that forces a copy. The child counts its steps by the position of a
 descriptor, and the parent by the size of a file. The parent prints a line when it needs the help of root.
 """
-import ctypes, fcntl, os, resource, select, signal, subprocess, sys, termios, time
+import ctypes, fcntl, mmap, os, select, signal, subprocess, sys, time
 
 
 def until(what, ok):
@@ -38,7 +38,7 @@ STEPS, TURNS = 100, 101
 class Job:
     """Runs the generator body in a child, up to its first yield at home, and then on n2."""
 
-    def __init__(self, body):
+    def __init__(self, body, *flags):
         self.turns = os.open(".", os.O_TMPFILE | os.O_RDWR)  # a file with a name would count as an input
         self.steps, self.pid = 1, os.fork()
         if self.pid == 0:
@@ -54,10 +54,10 @@ class Job:
                     time.sleep(0.01)
             os._exit(0)
         self.await_step()
-        self.move("n2")
+        self.move(*flags)
 
-    def move(self, node):
-        subprocess.run(["mosixctl", "migrate", str(self.pid), node], check=True, stdout=subprocess.DEVNULL)
+    def move(self, *flags):
+        subprocess.run(["mosixctl", "migrate", *flags, str(self.pid), "n2"], check=True, stdout=subprocess.DEVNULL)
 
     def await_step(self):
         info = f"/proc/{self.pid}/fdinfo/{STEPS}"
@@ -80,194 +80,182 @@ class Job:
         return subprocess.check_output(["mosixctl", "events", "--pid", str(self.pid), "--since", "5m"], text=True)
 
 
-def save():
-    """A save forces no copy, the job sees its own truncation, and SIGKILL leaves the new content."""
+def written():
+    """When a call has returned, its file, pipe or terminal shows it. A takeover leaves a later edit alone."""
+    (r, w), (source, feed), (keys, terminal) = os.pipe(), os.pipe(), os.openpty()
+
     def body():
         yield
-        with open("state", "w") as f, open("index", "w"):
-            time.sleep(0.01)  # so that home answers the fstat
-            f.write(f"new after {os.fstat(f.fileno()).st_size}")
+        write("state", "new")
+        yield
+        os.write(w, b"row")
+        yield
+        os.write(terminal, b"line")
+        yield
+        os.read(source, 9)
         yield
 
-    def saves_in_time():
-        """Home asks for a copy once a file has been empty for 100 ms. So only a faster save can show that it forces none."""
-        write("state", "the old and longer state")
-        write("index", "old")
-        job = Job(body)
-        before = ask("forced")
-        began = time.monotonic()
-        job.step()
-        equal(job.end(signal.SIGKILL), -9)
-        in_time = time.monotonic() - began < 0.1
-        equal(read("state"), "new after 0")
-        if in_time:
-            equal(ask("forced"), before)
-        return in_time
-
-    until("a save takes less than 100 ms", saves_in_time)
+    write("state", "the old and longer state")
+    os.write(feed, b"input")
+    os.set_blocking(r, False)
+    job = Job(body)
+    job.step()
+    equal(read("state"), "new")
+    write("state", "edited")
+    job.step()
+    equal(os.read(r, 9), b"row")
+    job.step()
+    ask("lose")
+    job.await_step()
+    job.step()
+    equal(select.select([source], [], [], 0)[0], [])
+    job.go()
+    equal((job.end(), read("state"), os.read(keys, 99)), (0, "edited", b"line"))
 
 
 def killed():
-    """The output of a killed job is there before its lock is free, and before its parent's line."""
-    r, w = os.pipe()
-    log = os.open("log", os.O_WRONLY | os.O_CREAT)
-
+    """The output of a killed job is there, also under a POSIX lock."""
     def body():
-        fcntl.flock(os.open("lock", os.O_CREAT), fcntl.LOCK_EX)
+        log = os.open("log", os.O_WRONLY | os.O_CREAT)
+        fcntl.lockf(log, fcntl.LOCK_EX)
         yield
-        for fd in log, w, log, w:
-            os.write(fd, b"row ")
+        for _ in range(3):
+            os.write(log, b"row ")
         yield
 
     job = Job(body)
     job.step()
-    os.kill(job.pid, signal.SIGKILL)
-    fcntl.flock(os.open("lock", os.O_RDONLY), fcntl.LOCK_EX)
-    equal(read("log"), "row row ")
-    equal(job.end(), -9)
-    for fd in log, w:
-        os.write(fd, b"ended")
-        os.close(fd)
-    equal((read("log"), read(r)), ("row row ended",) * 2)
-
-
-def posix_lock():
-    """No write follows the release of a POSIX lock."""
-    def body():
-        fd = os.open("table", os.O_WRONLY | os.O_CREAT)
-        fcntl.lockf(fd, fcntl.LOCK_EX)
-        yield
-        os.write(fd, b"dead")
-        yield
-
-    job = Job(body)
-    job.step()
-    fd = os.open("table", os.O_WRONLY)
-    os.kill(job.pid, signal.SIGKILL)
-    fcntl.lockf(fd, fcntl.LOCK_EX)
-    os.write(fd, b"next")
-    job.end()
-    equal(read("table"), "next")
+    equal((job.end(signal.SIGKILL), read("log")), (-9, "row row row "))
 
 
 def threads():
-    """The job does not see the thread that delays its end, and a debugger can attach."""
+    """The job does not see a thread that has ended, although its copy has that thread."""
     r, w = os.pipe()
 
     def body():
+        thread, ends = ctypes.c_ulong(), ctypes.create_string_buffer(32)
+        libc = ctypes.CDLL(None)
+        libc.pthread_create(ctypes.byref(thread), None, libc.sem_wait, ends)
         yield
-        for count in lambda: 1, lambda: len(os.listdir("/proc/self/task")), lambda: os.stat("/proc/self/task").st_nlink - 2, \
-                lambda: int(read("/proc/self/stat").split()[19]), lambda: read("/proc/self/status").count("Threads:\t1\n"):
-            os.write(w, b"%d" % count())
-        yield
+        libc.sem_post(ends)
+        libc.pthread_join(thread, None)
+        until("one thread", lambda: len(os.listdir("/proc/self/task")) == 1)
+        os.write(w, b"alone")
 
     job = Job(body)
-    job.step()
-    attach, detach = 16, 17
-    until("a debugger attaches", lambda: ctypes.CDLL(None).ptrace(attach, job.pid, None, None) == 0)
-    os.waitpid(job.pid, 0)
-    until("it finds one thread", lambda: len(os.listdir(f"/proc/{job.pid}/task")) == 1)
-    ctypes.CDLL(None).ptrace(detach, job.pid, None, None)
     job.go()
-    equal((job.end(), os.read(r, 99)), (0, b"11111"))
+    equal((job.end(), os.read(r, 99)), (0, b"alone"))
 
 
-def stalled_terminal():
-    """A handler saves and ends the job although its earlier line waits for Ctrl-Q. The line is not lost."""
-    keys, terminal = os.openpty()
-
-    def stop(*_):
-        write("saved", "yes")
-        os._exit(3)
-
+def reserved_room():
+    """A write that the host has answered finds room, although another program has filled the disk since."""
     def body():
-        signal.signal(signal.SIGTERM, stop)
-        log = os.open("log", os.O_WRONLY | os.O_CREAT)
+        fd = os.open("disk/rows", os.O_WRONLY | os.O_CREAT)
         yield
-        for fd in log, terminal, log, terminal:
-            os.write(fd, b"row ")
-        yield
-
-    job = Job(body)
-    job.step()
-    termios.tcflow(terminal, termios.TCOOFF)
-    equal((job.end(signal.SIGTERM), read("saved"), read("log")), (3, "yes", "row row "))
-    termios.tcflow(terminal, termios.TCOON)
-    equal(open(keys, "rb").read(8), b"row row ")
-
-
-def converter():
-    """Returns a job that has closed disk/result, and removes its input in its next step."""
-    def body():
-        os.dup2(os.open("errors", os.O_WRONLY | os.O_CREAT), 2)
-        yield
-        write("disk/result", "x" * 50000)
-        yield
-        os.remove("input")
+        count = 0
+        try:
+            while True:
+                count += os.write(fd, bytes(4096))
+                time.sleep(0.005)
+        except OSError:
+            write("count", str(count))
 
     ask("mount")
-    write("input", "data")
-    write("disk/result", "")
-    job = Job(body)
-    job.step()
-    return job
-
-
-def used():
-    disk = os.statvfs("disk")
-    return disk.f_blocks - disk.f_bfree
-
-
-def full_disk():
-    """Held writes keep their room."""
-    job = converter()
-    until("room is reserved", used)
+    job = Job(body, "--protect", "off")
+    job.go()
+    until("the first rows", lambda: os.path.getsize("disk/rows") > 50000)
     subprocess.run("cat /dev/zero >disk/other 2>&-", shell=True)
-    job.go()
-    equal((job.end(), os.path.getsize("disk/result")), (0, 50000))
+    equal((job.end(), os.path.getsize("disk/rows")), (0, int(read("count"))))
 
 
-def failed_write():
-    """No effect follows a held write that has failed."""
-    job = converter()
-    resource.prlimit(job.pid, resource.RLIMIT_FSIZE, (1000, 1000))
-    job.go()
-    status = job.end()
-    if os.path.getsize("disk/result") < 50000:  # on a very slow machine a copy comes before the limit
-        equal((status, os.path.exists("input"), 'disk/result": file too large' in read("errors")), (1, True, True))
-
-
-def reader():
-    """Returns a job that has read its parameters through a link, and writes them out in its next step."""
+def surprise(look, change, want):
+    """The job calls look, and later writes out what the result of that returns. The change asks for a copy."""
     def body():
         yield
-        read("first")
-        rate = read("params")
+        use = look()
         yield
-        write("result", rate)
+        write("result", str(use()))
 
-    write("first", "1")
-    write("second", "2")
-    os.symlink("first", "params")
     job = Job(body)
     job.step()
-    return job
-
-
-def changed_input():
-    """A change of an input asks for a copy."""
-    job = reader()
     before = ask("periodic")
-    write("first", "2")
+    change()
     until("a copy is taken", lambda: ask("periodic") != before)
     ask("lose")
     job.go()
-    equal((job.end(), read("result"), "have changed" in job.events()), (0, "1", False))
+    equal((job.end(), read("result"), "have changed" in job.events()), (0, want, False))
+
+
+def seen_before(name, text):
+    """Makes an input whose next read sets no atime, which would force a copy."""
+    write(name, text)
+    time.sleep(0.05)
+    read(name)
+
+
+def replace(name, text):
+    write("next", text)
+    os.rename("next", name)
+
+
+def read_input():
+    seen_before("rate", "1")
+    surprise(lambda: read("rate").strip, lambda: write("rate", "2"), "1")
+
+
+def opened_input():
+    seen_before("rate", "1")
+    surprise(lambda: open("rate").read, lambda: os.remove("rate"), "1")
+
+
+def mapped_input():
+    seen_before("rate", "1")
+    libc = ctypes.CDLL(None)
+    libc.mmap.restype = ctypes.c_void_p
+
+    def look():
+        at = libc.mmap(None, 4096, mmap.PROT_READ, mmap.MAP_PRIVATE, os.open("rate", os.O_RDONLY), None)
+        return lambda: ctypes.string_at(at).decode()
+
+    surprise(look, lambda: replace("rate", "2"), "1")
+
+
+def listed_input():
+    os.mkdir("inbox")
+    time.sleep(0.05)
+    os.listdir("inbox")
+    surprise(lambda: os.listdir("inbox").copy, lambda: write("inbox/new", ""), "[]")
+
+
+def missing_input():
+    surprise(lambda: os.path.exists("QUICK").__bool__, lambda: write("QUICK", ""), "False")
+
+
+def cached_input():
+    """Since the copy, only the host's cache has answered for the name."""
+    def look():
+        for _ in range(20):
+            os.access("QUICK", os.F_OK)
+            time.sleep(0.01)
+        os.mkdir("copied")
+        return os.access("QUICK", os.F_OK).__bool__
+
+    surprise(look, lambda: write("QUICK", ""), "False")
 
 
 def changed_input_is_told():
     """If the takeover comes first, an event names the file."""
-    job = reader()
+    def body():
+        yield
+        rate = read("params")
+        yield
+        write("result", rate)
+
+    seen_before("first", "1")
+    write("second", "2")
+    os.symlink("first", "params")
+    job = Job(body)
+    job.step()
     ask("cut")
     os.symlink("second", "new")
     os.rename("new", "params")
