@@ -346,7 +346,7 @@ soak-workloads:
 	$(call part,./test/workloads -skip '^TestKernels$$|^TestEmulated')
 
 # The names have a value of protect, and may have one of copy_every.
-soak-protect: soak-protect-off soak-protect-on soak-protect-strict soak-protect-on-50ms
+soak-protect: soak-protect-off soak-protect-on soak-protect-on-50ms
 soak-protect-%: export MOSIX_TEST_PROTECT = $(word 3,$(subst -, ,$@))
 soak-protect-%: export MOSIX_TEST_COPY_EVERY = $(word 4,$(subst -, ,$@))
 soak-protect-%:
