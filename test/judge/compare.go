@@ -16,8 +16,6 @@ type verdict struct {
 	findings    []finding // the first of each kind
 	calls, away int       // compared calls, and those of them that ran away from home
 	suspect     string    // an actor that hangs or has ended early
-	late        bool      // the comparison ended at a write whose error came late
-	emptied     bool      // the times of a file show the known fault of a held truncation
 	unsteady    string    // an entry that was that of a later unmoved run, but not of the first
 }
 
@@ -51,7 +49,6 @@ func compare(s script, d *disk, moved trace, unmoved ...trace) (v verdict) {
 		}
 		v.add(fmt.Sprintf("race %s %s: %s", word(s.race(), 1), word(s.race(), 2), law), "the law holds in the unmoved runs")
 	}
-	emptied := newEmptied()
 	for i, want := range unmoved[0].entries {
 		if i >= len(moved.entries) || moved.entries[i].String() != want.String() {
 			v.suspect = want.actor
@@ -59,7 +56,6 @@ func compare(s script, d *disk, moved trace, unmoved ...trace) (v verdict) {
 			return v
 		}
 		got := moved.entries[i]
-		emptied.note(got)
 		if got.actor != "-" && got.get("result") != "" {
 			v.calls++
 			if got.away {
@@ -76,13 +72,6 @@ func compare(s script, d *disk, moved trace, unmoved ...trace) (v verdict) {
 			return v
 		case slices.ContainsFunc(unmoved[1:], same):
 			v.unsteady = cmp.Or(v.unsteady, fmt.Sprintf("%v: %v or %v", got, got.fields, want.fields))
-		case emptied.explains(d, got, want):
-			v.emptied = true
-		case answeredEarly(got, want):
-			if v.late = reportsLate(moved.entries, i); !v.late {
-				v.add("a write error is lost", "%v: result=%s, but unmoved %s; no later call reports it, and the status is 0", got, got.get("result"), want.get("result"))
-			}
-			return v
 		case !v.differs(d, got, want):
 			return v
 		}
@@ -168,39 +157,3 @@ func lacksRoom(e entry) bool {
 }
 
 func isRoomError(result string) bool { return result == "ENOSPC" || result == "EDQUOT" }
-
-// answeredEarly reports whether a write has succeeded for which Linux had no room.
-func answeredEarly(got, want entry) bool {
-	return strings.Contains(word(got.call, 0), "write") && lacksRoom(want) && got.get("result") == word(got.call, 2)
-}
-
-// reportsLate reports whether the error of the write entries[at] reaches its process: by a later
-// write, fsync or close of the same open file, or else by its status.
-func reportsLate(entries []entry, at int) bool {
-	actor := entries[at].actor
-	opened := map[string]int{} // by slot: 1 + the index of the open; 0 if inherited
-	file := -1
-	for i, e := range entries {
-		op, slot := word(e.call, 0), word(e.call, 1)
-		if e.actor != actor {
-			continue
-		}
-		if i == at {
-			file = opened[slot]
-		}
-		result := e.get("close") // open and dup first close their slot
-		if strings.Contains(op, "write") || op == "fsync" || op == "close" {
-			result = e.get("result")
-		}
-		if i > at && opened[slot] == file && isRoomError(result) || op == "exit" && e.get("status") != "0" {
-			return true
-		}
-		switch op {
-		case "open", "close":
-			opened[slot] = 1 + i
-		case "dup":
-			opened[slot] = opened[word(e.call, 2)]
-		}
-	}
-	return false
-}

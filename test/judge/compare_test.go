@@ -14,7 +14,6 @@ func TestCompare(t *testing.T) {
 		ticks  = "#tick 1600000000000000000 line2\n#tick 1600000000000000100 line4\n"
 		statAt = "5.1|p0|stat a|result=0 ino=7 mtime="
 
-		opens     = ticks + "#away 1\n3.1|p0|open f0 a O_RDWR|result=3\n"
 		empties   = ticks + "#away 1\n3.1|p0|ftruncate f0 0|result=0\n"
 		looks     = "4.1|p0|fstat f0|result=0 ino=7 size=0 ctime=1600000000000000001\n"
 		looksNext = "5.1|p0|stat a|result=0 ino=7 size=0 ctime=1600000000000000"
@@ -29,20 +28,14 @@ func TestCompare(t *testing.T) {
 		{"a number is used again", "1|p0|stat a|ino=5\n2|p0|mkdir b|new=5\n", []string{"1|p0|stat a|ino=5\n2|p0|mkdir b|new=6\n"}, ""},
 		{"times of one turn", ticks + statAt + "1600000000000000001\n", []string{ticks + statAt + "1600000000000000099\n"}, ""},
 		{"times of two turns", ticks + statAt + "1600000000000000099\n", []string{ticks + statAt + "1600000000000000100\n"}, "stat: mtime"},
-		{"an emptied file changes once more", empties + looks + looksNext + "002\n", []string{empties + looks + looksNext + "001\n"}, ""},
-		{"but not in another turn", empties + looks + looksNext + "102\n", []string{empties + looks + looksNext + "001\n"}, "stat: ctime"},
-		{"and not without a truncation", opens + looks + looksNext + "002\n", []string{opens + looks + looksNext + "001\n"}, "stat: ctime"},
-		{"and not without an fstat", empties + looksNext + "001\n" + looksNext + "002\n", []string{empties + looksNext + "001\n" + looksNext + "001\n"}, "stat: ctime"},
+		{"an emptied file changes once more", empties + looks + looksNext + "002\n", []string{empties + looks + looksNext + "001\n"}, "stat: ctime"},
 		{"explicit times", statAt + "1000000001000000001\n", []string{statAt + "1000000001000000000\n"}, "stat: mtime"},
 		{"a second unmoved run agrees", "1|p0|read|data=2\n", []string{"1|p0|read|data=1\n", "1|p0|read|data=2\n"}, ""},
 		{"unmoved runs only disagree", "1|p0|read|data=3\n", []string{"1|p0|read|data=1\n", "1|p0|read|data=2\n"}, "read: data"},
 		{"an event too many", "1|-|inotify|events=IN_OPEN:a,\n", []string{"1|-|inotify|events=\n"}, extraOpens},
 		{"a process has ended", exits, []string{early + exits}, "a process or file is missing"},
-		{"a lost error", early + exits, []string{full + exits}, "a write error is lost"},
-		{"a late error", early + "3.1|p0|close f0|result=ENOSPC\n" + exits, []string{full}, ""},
-		{"a late error as status", early + "end|p0|exit|status=256\n", []string{full}, ""},
-		{"an error of another file", early + "3.1|p0|open f0 b|result=3\n4.1|p0|fsync f0|result=ENOSPC\n" + exits, []string{full}, "a write error is lost"},
-		{"an error of another process", early + "3.1|p1|close f0|result=ENOSPC\n" + exits, []string{full}, "a write error is lost"},
+		{"a lost error", early + exits, []string{full + exits}, "write: result"},
+		{"a late error", early + "3.1|p0|close f0|result=ENOSPC\n" + exits, []string{full}, "write: result"},
 		{"an error without cause", full, []string{early}, "write: result"},
 	} {
 		t.Run(c.name, func(t *testing.T) {

@@ -169,7 +169,7 @@ func (e series) run(t *testing.T, c *cluster.Cluster, disks map[string]*disk) {
 func TestFound(t *testing.T) {
 	t.Parallel()
 	t.Run("default", func(t *testing.T) { replayFound(t, "") })
-	// Most were found without protection, where home holds no write.
+	// Most were found without protection, where a host answers small writes itself.
 	t.Run("unprotected", func(t *testing.T) { replayFound(t, "off") })
 }
 

@@ -6,7 +6,7 @@ import (
 	"pgregory.net/rapid"
 )
 
-// watchedDisks returns the disks for outsideScripts. Home holds most writes only on a disk with much room.
+// watchedDisks returns the disks for outsideScripts. The job's writes must not fail, so they have much room.
 func watchedDisks() []*disk {
 	const reset = "populate $place"
 	return []*disk{
@@ -31,7 +31,7 @@ func outsideScripts() *rapid.Generator[script] {
 
 // jobCalls returns one round of a watched job.
 func (d *drawer) jobCalls() (calls []string) {
-	for i, output := range some(d, 3, d.saveCall, d.saveCall, d.appendCall, d.pipeCall, d.pipeCall, d.terminalCall) {
+	for i, output := range some(d, 3, d.saveCall, d.saveCall, d.appendCall, d.pipeCall, d.pipeCall, d.terminalCall, d.submitCall) {
 		if i > 0 && d.oneIn(3) {
 			calls = append(calls, "rest naps=1")
 		}
@@ -43,6 +43,10 @@ func (d *drawer) jobCalls() (calls []string) {
 func (d *drawer) saveCall() string {
 	way := pick(d, "trunc", "trunc", "cut-first", "cut-last", "kept", "new", "rename")
 	return "save " + way + d.records(100_000, 1, 1, 2, 5)
+}
+
+func (d *drawer) submitCall() string {
+	return "submit " + pick(d, "trunc", "cut-first", "cut-last", "kept", "rename") + d.records(100_000, 1, 1, 2, 5)
 }
 
 func (d *drawer) appendCall() string {

@@ -91,7 +91,7 @@ func try(c *cluster.Cluster, d *disk, s script) (v verdict, moved trace, err err
 
 // totals has the numbers of a whole test.
 type totals struct {
-	scripts, calls, away, moved, refused, failed, raced, late, emptied, unsteady, killed int
+	scripts, calls, away, moved, refused, failed, raced, unsteady, killed int
 }
 
 func (t *totals) add(v verdict, moved trace) {
@@ -99,12 +99,6 @@ func (t *totals) add(v verdict, moved trace) {
 	t.calls, t.away, t.raced = t.calls+v.calls, t.away+v.away, t.raced+moved.raced
 	t.moved, t.refused, t.failed = t.moved+moved.moved, t.refused+moved.refused, t.failed+len(moved.failed)
 	t.killed += moved.killed
-	if v.late {
-		t.late++
-	}
-	if v.emptied {
-		t.emptied++
-	}
 	if v.unsteady != "" {
 		t.unsteady++
 	}
@@ -112,7 +106,6 @@ func (t *totals) add(v verdict, moved trace) {
 
 func (t totals) String() string {
 	return fmt.Sprintf("%d scripts, %d calls compared, %d of them away (%d %%), %d moves (%d more refused, %d failed), "+
-		"%d guests killed by scripts, %d rounds of races, %d late write errors, %d known faults of the times of an emptied file, "+
-		"%d scripts whose unmoved runs differ",
-		t.scripts, t.calls, t.away, 100*t.away/max(1, t.calls), t.moved, t.refused, t.failed, t.killed, t.raced, t.late, t.emptied, t.unsteady)
+		"%d guests killed by scripts, %d rounds of races, %d scripts whose unmoved runs differ",
+		t.scripts, t.calls, t.away, 100*t.away/max(1, t.calls), t.moved, t.refused, t.failed, t.killed, t.raced, t.unsteady)
 }

@@ -1,7 +1,6 @@
 // Package judge compares mosix with Linux. It draws random scripts for two to four processes, and
 // runs each of them unmoved, and again while the processes are away and move. Its one invariant: a
-// result of the moved run passes only if an unmoved run has given it too. The one exception is a
-// write error that comes late, but does come.
+// result of the moved run passes only if an unmoved run has given it too.
 //
 // The program in testdata plays the scripts. Where processes race, or where it watches a job from
 // outside, it checks laws instead.

@@ -214,7 +214,7 @@ int changes_times(const struct line *c) {
 // no call that may set one is made in the tick of a change. Following a symbolic link sets one too.
 static void separate_times(const struct line *c, int *changed) {
 	if (exact_atime && *changed && !among(c, " write writev pwrite lseek fstat fstatx close lock getlock send receive ")) {
-		rmdir(""); // fails, but only after home has made the writes that were answered early or held
+		rmdir(""); // fails, but only after home has made the writes that were answered early
 		next_tick();
 		*changed = 0;
 	}

@@ -12,7 +12,6 @@ static atomic_int stalled, draining, ended;
 static atomic_long looks;
 static atomic_long last_look; // the job must have ended by this one; 0: no limit
 static int status, hung;      // belong to the thread of look
-static int may_go_back;       // a takeover may still undo the progress of the job
 
 static void type_key(char key) {
 	for (int i = 0; i < calls; i++)
@@ -64,13 +63,11 @@ static void take_over(int in_background) {
 	if (!moves_allowed) return;
 	finish_move(0);
 	if (!stayed_away(0)) return;
-	terminals_repeat = 1;
 	printf("#kill-guest %d\n", pid[0]);
 	fflush(stdout);
 	for (; unlink("killed"); usleep(1000))
 		if (!unlink("spared")) return;
 	for (long limit = looks + SHORT_WAIT; !in_background && stayed_away(0) && pause_until(limit);) usleep(4 * PAUSE);
-	may_go_back |= in_background || stayed_away(0);
 }
 
 // take_steps returns the signal that must end the job.
@@ -96,8 +93,8 @@ static void check_end(int number, long least) {
 	if (hung) breaks(NULL, stalled ? "a signal does not end a job whose reader has stalled" : "a signal does not end the job", "signal %d", number);
 	else if (number == SIGHUP ? !exited : status != number) breaks(NULL, "the job ends with a wrong status", "%#x after signal %d", status, number);
 	else {
-		check_moment(least, status, stalled);
-		check_silence(stalled);
+		check_moment(least, status);
+		check_silence();
 	}
 }
 
@@ -121,7 +118,7 @@ int watch_from_outside(void) {
 	send_signal(number);
 	last_look = looks + LONG_WAIT;
 	pthread_join(looker, NULL);
-	check_end(number, may_go_back ? 0 : finished);
+	check_end(number, finished);
 	finish_move(0);
 	printf("#raced %ld\n#away %d\nend\tp0\tsignal\tresult=%d\n", finished / calls, away, number);
 	return 0;

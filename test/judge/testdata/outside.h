@@ -10,14 +10,18 @@
 // The words of the lines:
 //   outside disk=NAME rounds=N pages=N
 //     save trunc|cut-first|cut-last|kept|new|rename size=N writes=N
+//     submit trunc|cut-first|cut-last|kept|rename size=N writes=N
 //     append kept|reopened size=N writes=N
 //     pipe blocking|nonblocking size=N writes=N reads=N capacity=N
 //     terminal blocking|nonblocking size=N writes=N reads=N
 //     rest naps=N
+// submit saves its file only in the first round, and then makes no call at home for SILENCE.
+// After that the watcher edits the file.
 enum { JOB_ROUNDS = 2, JOB_PAGES };
 enum { WAY = 1, SIZE, WRITES, READS, CAPACITY };
 enum { NAPS = 1 };
 
+enum { SECOND = 1000000000, SILENCE = SECOND / 2 * 3 }; // nanoseconds
 enum { MOST_CALLS = 16, MOST_SAVED = 1 << 20 };
 
 // The job shows its progress in the position of the descriptor PROGRESS. That needs no copy, and home
@@ -34,8 +38,9 @@ struct output {
 	long bytes;    // of a log, pipe or terminal
 	long version;  // the last whole one of a saved file; round n saves version n+1
 	int torn;      // the saved file was not whole at the last look
-	int torn_naps; // number of naps of the job in which it was torn, since it was last whole
-	long capacity; // the largest of a pipe or terminal
+	long capacity; // of a pipe or terminal
+	long missed;   // when the last look began that did not find the whole submitted file
+	int edited;    // the watcher has replaced the content of the submitted file
 	int spoiled;   // it has had wrong bytes
 };
 
@@ -50,10 +55,9 @@ void saved_name(const struct output *o, long version, char name[static 64]);
 pid_t start_job(int *gate);
 
 // outside_laws.c
-extern atomic_int terminals_repeat;
 void breaks(const struct output *o, const char *law, const char *format, ...) __attribute__((format(printf, 3, 4)));
 long progress(void);
 void look_at_job(int reading, int quickly);
 void look_at_end(void);
-void check_moment(long least, int status, int stalled);
-void check_silence(int stalled);
+void check_moment(long least, int status);
+void check_silence(void);

@@ -75,9 +75,21 @@ static void send_records(const struct output *o, long round) {
 
 static void show_progress(long finished, long nap) { must(lseek(PROGRESS, finished << NAP_BITS | nap, SEEK_SET), "lseek"); }
 
-// rest stands for computing. The job is never idle for long, and its dirty pages make copies rare.
-static void rest(long finished, long naps, volatile char *memory) {
+static void dirty(volatile char *memory) {
 	for (long page = 0; page < script[0].n[JOB_PAGES]; page++) memory[page * PAGE]++;
+}
+
+// submit is silent after its save, because any later call could deliver a write that is late.
+static void submit(const struct output *o, volatile char *memory) {
+	dirty(memory);
+	save(o, 1);
+	for (int64_t end = now(CLOCK_MONOTONIC) + SILENCE; now(CLOCK_MONOTONIC) < end;) usleep(NAP);
+	show_progress(o - outputs + 1, 0);
+}
+
+// rest stands for computing. The job is never idle for long, and its dirty pages make copies dear.
+static void rest(long finished, long naps, volatile char *memory) {
+	dirty(memory);
 	for (long nap = 1; nap <= naps && !finishing; nap++) {
 		show_progress(finished, nap);
 		usleep(NAP);
@@ -109,7 +121,8 @@ static _Noreturn void run_job(int gate) {
 			const struct output *o = &outputs[i];
 			if (is(o->call, 0, "rest")) rest(round * calls + i, o->call->n[NAPS], memory);
 			else if (is(o->call, 0, "save")) save(o, round + 1);
-			else send_records(o, round);
+			else if (!is(o->call, 0, "submit")) send_records(o, round);
+			else if (round == 0) submit(o, memory);
 		}
 	rest(round * calls, (1 << NAP_BITS) - 1, memory);
 	_exit(round % STATUS_ROUNDS);
@@ -120,6 +133,7 @@ static void open_pipe(struct output *o) {
 	must(pipe(ends), "create a pipe");
 	o->reader = ends[0], o->writer = ends[1];
 	if (o->call->n[CAPACITY]) must(fcntl(o->writer, F_SETPIPE_SZ, o->call->n[CAPACITY]), "set the size of a pipe");
+	o->capacity = must(fcntl(o->writer, F_GETPIPE_SZ), "get the size of a pipe");
 }
 
 static void open_terminal(struct output *o) {
@@ -131,19 +145,20 @@ static void open_terminal(struct output *o) {
 	cfmakeraw(&mode);
 	mode.c_iflag |= IXON;
 	must(tcsetattr(o->writer, TCSANOW, &mode), "tcsetattr");
-	o->capacity = 128 << 10; // Linux takes up to 68 KiB, and home may hold a screenful
+	o->capacity = 128 << 10; // Linux takes up to 68 KiB
 }
 
 static void open_output(struct output *o) {
 	const struct line *l = o->call;
 	char name[64];
 	if (is(l, 0, "rest")) return;
-	long buffered = is(l, 0, "save") ? round_size(o) : l->n[SIZE];
+	int saves = is(l, 0, "save") || is(l, 0, "submit");
+	long buffered = saves ? round_size(o) : l->n[SIZE];
 	if (l->n[SIZE] < 1 || l->n[WRITES] < 1 || buffered > MOST_SAVED / 2) die(l->text);
 	if (is(l, 0, "pipe")) open_pipe(o);
 	else if (is(l, 0, "terminal")) open_terminal(o);
 	else if (is(l, 0, "append")) o->writer = open_to_write(o->name, O_APPEND);
-	else if (is(l, 0, "save")) {
+	else if (saves) {
 		saved_name(o, 0, name);
 		o->writer = open_to_write(name, 0);
 		save(o, 0);

@@ -1,11 +1,7 @@
-// The laws for the outputs of a watched job. They compare with the job's progress, not with a clock.
+// The laws for the outputs of a watched job. They compare with the job's progress. Only look_at_submitted needs a clock.
 #include "outside.h"
 
-// On Linux a saved file is never torn while its writer rests. Home makes held calls one by one, and
-// may need a copy for a new file. So a file may be torn during this number of naps in a row.
-enum { MOST_TORN_NAPS = 25 };
-
-atomic_int terminals_repeat; // a takeover may have happened
+static const char edit[] = "the watcher has edited this file\n";
 
 static char got[MOST_SAVED], wanted[MOST_SAVED];
 
@@ -42,10 +38,6 @@ long progress(void) {
 	return atol(text + strlen("pos:"));
 }
 
-static int is_terminal(const struct output *o) { return is(o->call, 0, "terminal"); }
-
-static int repeats(const struct output *o) { return is_terminal(o) && terminals_repeat; }
-
 // rounds_of returns how often the job has made the call of o, when it has finished so many calls in all.
 static long rounds_of(const struct output *o, long finished) { return (finished + calls - 1 - (o - outputs)) / calls; }
 
@@ -53,7 +45,7 @@ static long rounds_of(const struct output *o, long finished) { return (finished 
 static long take(struct output *o, long most) {
 	if (most > MOST_SAVED) most = MOST_SAVED;
 	long n = has_reader(o) ? read(o->reader, got, most) : read_file(o->name, got, most, o->bytes);
-	for (long i = 0; i < n && !o->spoiled && !repeats(o); i++) {
+	for (long i = 0; i < n && !o->spoiled; i++) {
 		o->spoiled = got[i] != stream_byte(o->bytes + i);
 		if (o->spoiled) breaks(o, "a write is dropped or doubled", "byte %ld is wrong", o->bytes + i);
 	}
@@ -77,41 +69,74 @@ static int look_at_saved(struct output *o) {
 	if (o->torn && is(o->call, WAY, "rename")) breaks(o, "a renamed file is not whole", "it has %ld bytes", size);
 	if (o->torn) return 0;
 	if (version < before) breaks(o, "a save is taken back", "version %ld follows %ld", version, before);
-	o->version = version, o->torn_naps = 0;
+	o->version = version;
 	return version > before;
+}
+
+static void edit_file(struct output *o, const char *name) {
+	int fd = must(open(name, O_WRONLY | O_TRUNC), "open the submitted file");
+	write_all(fd, edit, sizeof edit);
+	close(fd);
+	o->edited = 1;
+}
+
+// look_at_submitted checks that the file was whole a second after its last write had returned. Then it
+// edits the file. Later looks check that the edit survives.
+static void look_at_submitted(struct output *o) {
+	char name[64];
+	saved_name(o, 0, name);
+	if (o->edited) {
+		long size = read_file(name, got, sizeof got, 0);
+		if (size != sizeof edit || memcmp(got, edit, size)) breaks(o, "a later edit is lost", "the file has %ld bytes", size);
+		return;
+	}
+	long finished = progress() >> NAP_BITS, began = now(CLOCK_MONOTONIC);
+	look_at_saved(o);
+	if (o->torn || o->version == 0) o->missed = began;
+	if (rounds_of(o, finished) == 0) return;
+	long late = o->missed - (began - SILENCE); // the write has returned at least SILENCE before the progress
+	if (late >= SECOND) breaks(o, "a write is missing a second after it has returned", "it was missing after %ld ms", late / 1000000);
+	edit_file(o, name);
 }
 
 static void look_at_all(struct output *o) {
 	if (is(o->call, 0, "save")) while (look_at_saved(o)) {}
+	else if (is(o->call, 0, "submit")) look_at_submitted(o);
 	else if (!is(o->call, 0, "rest")) while (take(o, MOST_SAVED) > 0) {}
 }
 
 static void check_room(struct output *o, long finished) {
-	long capacity = fcntl(o->reader, F_GETPIPE_SZ); // home may enlarge a pipe; -1 for a terminal
-	if (capacity > o->capacity) o->capacity = capacity;
 	long unread = rounds_of(o, finished) * round_size(o) - o->bytes;
 	if (unread > o->capacity && !o->spoiled) breaks(o, "writes succeed without room", "%ld bytes are unread, and %ld fit", unread, o->capacity);
 }
 
+static int bytes_in_pipe(const struct output *o) {
+	int unread;
+	must(ioctl(o->reader, FIONREAD, &unread), "FIONREAD");
+	return unread;
+}
+
+// lacks_writes reports whether o, which the watcher has just looked at, lacks any of so many finished calls.
+// A terminal passes its bytes on in the background, and a torn file belongs to a later save.
+static int lacks_writes(const struct output *o, long finished) {
+	long rounds = rounds_of(o, finished);
+	if (is(o->call, 0, "save")) return !o->torn && o->version < rounds;
+	if (is(o->call, 0, "append")) return o->bytes < rounds * round_size(o);
+	return is(o->call, 0, "pipe") && o->bytes + bytes_in_pipe(o) < rounds * round_size(o);
+}
+
 // look_at_job looks once at each output of the living job.
 void look_at_job(int reading, int quickly) {
-	static long last;
-	long before = progress();
+	long before = progress(), finished = before >> NAP_BITS;
 	for (struct output *o = outputs; o < outputs + calls; o++) {
-		if (!has_reader(o)) {
-			look_at_all(o);
-			continue;
-		}
-		check_room(o, before >> NAP_BITS);
-		if (quickly) look_at_all(o);
+		if (has_reader(o)) check_room(o, finished);
+		if (!has_reader(o) || quickly) look_at_all(o);
 		else if (reading) take(o, o->call->n[READS]);
+		if (lacks_writes(o, finished)) breaks(o, "a write is missing after a later call", "the job has finished %ld rounds of it", rounds_of(o, finished));
 	}
-	int in_new_nap = before != last && before % (1 << NAP_BITS) && progress() == before;
-	last = before;
-	for (struct output *o = outputs; o < outputs + calls && in_new_nap; o++) {
-		o->torn_naps += o->torn;
-		if (o->torn_naps > MOST_TORN_NAPS) breaks(o, "the file stays neither old nor new", "the last whole version was %ld", o->version);
-	}
+	int has_rested = before % (1 << NAP_BITS) && progress() == before;
+	for (struct output *o = outputs; o < outputs + calls && has_rested; o++)
+		if (is(o->call, 0, "save") && o->torn) breaks(o, "the file is neither old nor new while the job rests", "the last whole version was %ld", o->version);
 }
 
 // look_at_end takes what is there when wait has returned. A read would make room for a late writer,
@@ -119,7 +144,7 @@ void look_at_job(int reading, int quickly) {
 void look_at_end(void) {
 	int unread[MOST_CALLS] = {0};
 	for (int i = 0; i < calls; i++)
-		if (is(outputs[i].call, 0, "pipe")) must(ioctl(outputs[i].reader, FIONREAD, &unread[i]), "FIONREAD");
+		if (is(outputs[i].call, 0, "pipe")) unread[i] = bytes_in_pipe(&outputs[i]);
 	for (int i = 0; i < calls; i++) {
 		if (!is(outputs[i].call, 0, "pipe")) look_at_all(&outputs[i]);
 		while (unread[i] > 0) unread[i] -= must(take(&outputs[i], unread[i]), "read a pipe");
@@ -131,17 +156,16 @@ void look_at_end(void) {
 static int fits(const struct output *o, long finished, int killed) {
 	long rounds = rounds_of(o, finished);
 	int begun = killed && finished % calls == o - outputs && rounds < script[0].n[JOB_ROUNDS];
-	if (is(o->call, 0, "rest") || o->spoiled) return 1;
+	if (is(o->call, 0, "rest") || is(o->call, 0, "submit") || o->spoiled) return 1;
 	if (is(o->call, 0, "save")) return o->torn ? begun && o->version <= rounds + 1 : o->version == rounds;
-	return o->bytes >= rounds * round_size(o) && (o->bytes <= (rounds + begun) * round_size(o) || repeats(o));
+	return o->bytes >= rounds * round_size(o) && o->bytes <= (rounds + begun) * round_size(o);
 }
 
-// has_moment reports whether n outputs fit one moment, at which the job has finished at least least
-// calls. A stalled terminal cannot take the screenful that home holds, so it is left out.
-static int has_moment(const struct output *o, int n, long least, int status, int stalled) {
+// has_moment reports whether n outputs fit one moment, at which the job has finished at least least calls.
+static int has_moment(const struct output *o, int n, long least, int status) {
 	for (long finished = least; finished <= script[0].n[JOB_ROUNDS] * calls; finished++) {
 		int all = WIFSIGNALED(status) || finished % (STATUS_ROUNDS * calls) == WEXITSTATUS(status) * calls;
-		for (int i = 0; i < n && all; i++) all = (stalled && is_terminal(&o[i])) || fits(&o[i], finished, WIFSIGNALED(status));
+		for (int i = 0; i < n && all; i++) all = fits(&o[i], finished, WIFSIGNALED(status));
 		if (all) return 1;
 	}
 	return 0;
@@ -149,31 +173,30 @@ static int has_moment(const struct output *o, int n, long least, int status, int
 
 static void describe_outputs(char *to) {
 	for (struct output *o = outputs; o < outputs + calls; o++) {
-		if (is(o->call, 0, "save")) to += sprintf(to, "; save: %sversion %ld", o->torn ? "torn after " : "", o->version);
+		if (is(o->call, 0, "save") || is(o->call, 0, "submit")) to += sprintf(to, "; %s: %sversion %ld", o->call->word[0], o->torn ? "torn after " : "", o->version);
 		else if (!is(o->call, 0, "rest")) to += sprintf(to, "; %s: %ld rounds and %ld bytes", o->call->word[0], o->bytes / round_size(o), o->bytes % round_size(o));
 	}
 }
 
 // check_moment checks the result of look_at_end. The job had finished least calls before the signal.
-void check_moment(long least, int status, int stalled) {
+void check_moment(long least, int status) {
 	char state[100 * (MOST_CALLS + 1)];
 	int size = sprintf(state, "status %#x after at least %ld rounds and %ld calls", status, least / calls, least % calls);
 	describe_outputs(state + size);
 	int each_fits = 1;
 	for (struct output *o = outputs; o < outputs + calls; o++) {
-		if (has_moment(o, 1, least, status, stalled)) continue;
+		if (has_moment(o, 1, least, status)) continue;
 		each_fits = 0;
 		breaks(o, o->torn ? "the end leaves the file neither old nor new" : "output is missing at the end", "%s", state);
 	}
-	if (each_fits && !has_moment(outputs, calls, least, status, stalled)) breaks(NULL, "the outputs disagree on the moment of the end", "%s", state);
+	if (each_fits && !has_moment(outputs, calls, least, status)) breaks(NULL, "the outputs disagree on the moment of the end", "%s", state);
 }
 
 // check_silence checks that nothing follows look_at_end.
-void check_silence(int stalled) {
+void check_silence(void) {
 	usleep(100000);
 	for (struct output *o = outputs; o < outputs + calls; o++) {
 		struct output before = *o;
-		if (stalled && is_terminal(o)) continue;
 		if (has_reader(o) && !poll(&(struct pollfd){o->reader, POLLIN, 0}, 1, 30000)) breaks(o, "it stays open after the end", "no end of file in 30 s");
 		look_at_all(o);
 		if (o->bytes != before.bytes || o->version != before.version || o->torn != before.torn)
