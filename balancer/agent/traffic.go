@@ -71,7 +71,7 @@ type Talk struct {
 	Sends  balancer.Rates // a moving average
 	Waited time.Duration  // see balancer.Candidate.Waited
 
-	out           output // a moving average
+	out           output // a moving average, without the bytes
 	reads, writes rhythm
 	waits, used   float64 // seconds in transit, and seconds of CPU time; sums in which old periods fade
 	known         bool    // Sends was measured
@@ -118,13 +118,11 @@ func (t *Talk) Look(did Traffic, cpu, now time.Duration) {
 		mix := func(mean *float64, x float64) { *mean += weight * (x - *mean) }
 		r, out := did.since(was).per(used), did.since(was).outputPer(used)
 		mix(&t.out.calls, out.calls)
-		mix(&t.out.bytes, out.bytes)
 		mix(&t.Sends.Calls, r.Calls)
 		mix(&t.Sends.Bytes, r.Bytes)
 		mix(&t.Sends.Forks, r.Forks)
 		mix(&t.out.reads, out.reads)
 		mix(&t.out.messages, out.messages)
-		mix(&t.out.streamed, out.streamed)
 		t.reads.note(out.reads > 0, cpu)
 		t.writes.note(out.calls > 0, cpu)
 		t.countLoss(waited, time.Duration(did.Charged*float64(used)), used, now-t.at, did.Calls-was.Calls)

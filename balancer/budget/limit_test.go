@@ -20,7 +20,7 @@ func TestLimit(t *testing.T) {
 		"idle":                {Home{}, NoLimit},
 		"link not measured":   {Home{Flow: Flow{Copies: Events{In: 1e9}}}, NoLimit},
 		"forced copies":       {linked(Events{In: 90}, Events{In: 1}), ByCopies},
-		"late copies":         {linked(Events{Relaxed: 75}, Events{}), ByCopies},
+		"relaxed copies":      {linked(Events{Relaxed: 75}, Events{}), ByCopies},
 		"reads":               {linked(Events{In: 10}, Events{Out: 90}), ByCalls},
 		"one direction":       {linked(Events{In: 30}, Events{In: 40}), ByCalls},
 		"two directions":      {linked(Events{In: 30}, Events{Out: 40}), NoLimit},
