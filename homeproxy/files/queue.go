@@ -104,7 +104,7 @@ func (t *Table) Push() {
 }
 
 // Unmap makes thread tid, which is in no call at home, unmap files in the shadow. It reports whether
-// calls must now wait. An older home keeps its mappings.
+// calls must now wait. Without a connection it does nothing.
 func (t *Table) Unmap(tid id.HomePID, all []image.Object) bool {
 	if len(all) == 0 || !t.current {
 		return false

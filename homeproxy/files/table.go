@@ -105,8 +105,8 @@ func New(p Process, journal []byte) *Table {
 	return &Table{process: p, queue: queue{journal: journal}, age: 1, records: map[int32]*record{}, names: newNames()}
 }
 
-// Connect is called when the connection to home begins or ends. current says that home's agent
-// keeps the contracts of this package. Nothing is cached until UseCache is called.
+// Connect is called when the connection to home begins or ends. current says which of
+// the two. Nothing is cached until UseCache is called.
 func (t *Table) Connect(current bool) {
 	t.current, t.cache, t.fetches[fromHome] = current, nil, namecache.Fetches{}
 	clear(t.names.views)

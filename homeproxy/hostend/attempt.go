@@ -329,15 +329,14 @@ func (m *Machine) setNap(t *thread, nap uint32) {
 }
 
 // restartNap makes h repeat its short sleep from the beginning, unless a handler runs. Only this host's kernel
-// knows the remaining time. restart_syscall also continues futex waits, which the machine does not see. And an
-// agent of an earlier release has not noted the sleep.
+// knows the remaining time. restart_syscall also continues futex waits, which the machine does not see.
 func (m *Machine) restartNap(h Held) {
 	t, ok := m.byTID[h.TID]
 	if !ok {
 		return
 	}
 	r := h.Regs
-	sleeps := napOf(r.Args()) == t.nap || !homeproxy.WaitsAtFutex(abi.SysFutex, r.Args())
+	sleeps := napOf(r.Args()) == t.nap
 	if int64(r.RAX) == -abi.ERestartBlock && !t.blocked && (r.OrigRAX == abi.SysNanosleep || r.OrigRAX == abi.SysRestartSyscall && sleeps) {
 		m.freeze.naps[h.TID], r.OrigRAX, r.RAX = r.OrigRAX, abi.SysNanosleep, code(abi.ERestartNoHnd)
 	}

@@ -21,9 +21,8 @@ func Encode(body any) []byte {
 	return w.B
 }
 
-// Decode reads a payload into body, a pointer to a struct. The payload of an older agent may end
-// before a field with the tag `wire:"optional"`. Then that field and all later ones stay zero. Byte
-// slices in the body share memory with the payload.
+// Decode reads a payload into body, a pointer to a struct. Byte slices
+// in the body share memory with the payload.
 func Decode(payload []byte, body any) error {
 	r := pack.NewReader(payload)
 	get(r, reflect.ValueOf(body).Elem())
@@ -124,15 +123,9 @@ func get(r *pack.Reader, v reflect.Value) {
 		}
 	case reflect.Struct:
 		for i := range v.NumField() {
-			switch v.Type().Field(i).Tag.Get("wire") {
-			case "optional":
-				if r.Err() == nil && len(r.Rest()) == 0 {
-					return
-				}
-			case "sized":
-				if r.U32() != uint32(v.Field(i).Len()) {
-					r.Fail(pack.ErrShort)
-				}
+			sized := v.Type().Field(i).Tag.Get("wire") == "sized"
+			if sized && r.U32() != uint32(v.Field(i).Len()) {
+				r.Fail(pack.ErrShort)
 			}
 			get(r, v.Field(i))
 		}

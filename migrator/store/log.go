@@ -16,7 +16,7 @@ import (
 // mostLogged is the size of a log at which its series ends, in bytes. Hosts usually end it earlier.
 const mostLogged = 8 << 20
 
-// logged marks a record of the log. Release 0.4 refuses such a store, and so cannot continue from an outdated copy.
+// logged marks a record of the log.
 const logged Phase = 4
 
 // logRecord is a record of the log. Copy.Image is a result of patch.Between.

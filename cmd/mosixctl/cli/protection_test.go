@@ -30,8 +30,8 @@ func TestProtectionIsShown(t *testing.T) {
 		{ps(guest), " ?  job", "none"},
 		{ps(known), " none  job", "?"},
 		{explain(copied), "12s old: if n2 is lost, the process continues from it on n1", "none"},
-		{explain(bare), "- It moved with its family.", "older"},
-		{explain(away), "- Its home runs an older mosixd.", "continues"},
+		{explain(bare), "- It moved with its family.", "continues"},
+		{explain(away), "none: if n2 is lost", "continues"},
 		{func(a *app) error {
 			return a.printMoves(api.Moves{Moves: []api.Move{{Cause: api.CauseTakeover, Result: api.ResultMoved, RepeatedSeconds: 4.2}}})
 		}, "repeats 4.2s of work", "failed"},
