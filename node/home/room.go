@@ -34,9 +34,11 @@ func (a *away) bytesOfTakeover() uint64 {
 	return max(a.onlyOnDisk(), a.growth(a.lastTraffic().Resident))
 }
 
+// slowdown is how many times as long repeated work may take at a home to which many guests have returned.
+const slowdown = 4
+
 // awaitRegrowth waits while p repeats the work in which its guest grew to size. That work took at most the time repeated.
 func (h *Home) awaitRegrowth(p id.Process, size uint64, repeated time.Duration) {
-	const slowdown = 4 // of a home to which many guests have returned
 	late := time.Now().Add(slowdown * repeated)
 	for IsAlive(p) && h.find(p) == nil && time.Now().Before(late) {
 		st, err := procfs.Default.Status(int(p.PID))

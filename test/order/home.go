@@ -164,7 +164,7 @@ func (h *home) takeOver(wait waiter) {
 // guestDied handles the frame that reports the end of the guest.
 func (h *home) guestDied(status int) {
 	byItself := status != killed && status != abi.SIGTRAP
-	survives := h.m.Protects() && !byItself
+	survives := h.m.Protects() // a crash comes again at home
 	ends := h.m.Died(status)
 	if ends == survives && !h.taking {
 		broken(LawNeedless, "home mistakes the end of a guest")
