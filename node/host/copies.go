@@ -34,6 +34,7 @@ type copier struct {
 	began       atomic.Pointer[time.Time] // when the copy under way began, or nil
 	size        atomic.Uint64             // see Tenant.CopiedBytes
 	private     uint64                    // Tracker.Size when size was read; only run uses it
+	reported    uint64                    // see reportGrowth; only run uses it
 	tracker     *ferry.Tracker            // after register, only run uses it
 }
 
@@ -223,6 +224,17 @@ func (k *copier) tryCopy(p *period.Schedule, due stay.CopyDue) error {
 	return k.copy(ctx, p, due.ForCall)
 }
 
+// reportGrowth precedes a copy. Home chooses memory or disk for it by the size in the last Usage frame.
+func (k *copier) reportGrowth(s *ferry.Stream) {
+	const step = 4 << 20
+	size := rss(k.t.Guest.PID)
+	if size > k.reported+step {
+		k.t.sendOn(s, wire.Usage, wire.Encode(k.t.usage()))
+		k.reported = size
+	}
+	k.reported = min(k.reported, size)
+}
+
 // copy sends one copy, waits until home has it, and enters its figures into p.
 func (k *copier) copy(ctx context.Context, p *period.Schedule, forced bool) (err error) {
 	t, g := k.t, k.t.Guest
@@ -235,6 +247,7 @@ func (k *copier) copy(ctx context.Context, p *period.Schedule, forced bool) (err
 			return err
 		}
 	}
+	k.reportGrowth(s)
 	began := time.Now()
 	wanted := k.wanted.Swap(nil)
 	k.urgent.Store(false)

@@ -6,11 +6,13 @@ import (
 	"fmt"
 	"io"
 	"os"
+	"regexp"
 	"strings"
 	"syscall"
 	"testing"
 
 	"mosix/internal/feature"
+	"mosix/internal/id"
 	"mosix/internal/kern"
 	"mosix/lab"
 	"mosix/node/api"
@@ -127,6 +129,79 @@ func TestTakeoverReservesGrowth(t *testing.T) {
 	endHog()
 	wait.For(t, "the takeover", func() bool { return s.where(job.PID()) == "n1" })
 	wantLetters(t, job, out, "150000000")
+}
+
+// growsOnDemand takes 150 MB after SIGUSR1, and then forces a copy. SIGUSR2 makes it count its letters.
+const growsOnDemand = `$SIG{USR1} = sub { $x = "a"; $x x= 150e6; kill 0, 1; print "grown\n" }; $SIG{USR2} = sub { print $x =~ tr/a//; exit };
+	print "\n"; select undef, undef, undef, 0.002 while 1`
+
+// awaitShortage waits until ps gives a reason with these words for which a process waits.
+func awaitShortage(t *testing.T, s *Site, pid int, words string) {
+	t.Helper()
+	wait.For(t, "the reason "+words, func() bool {
+		p, err := s.Cluster.Process("n1", pid)
+		return err == nil && strings.Contains(p.Refusals.String(), words)
+	})
+}
+
+// TestHomeWithoutDisk: a guest waits while home has no room for its next copy, and keeps the last one.
+func TestHomeWithoutDisk(t *testing.T) {
+	for _, end := range []string{"copy", "takeover"} {
+		t.Run(end, func(t *testing.T) {
+			need(t, "perl")
+			s, err := Up(lab.Options{Name: "diskless", Memory: 256 << 20})
+			must(t, err)
+			defer func() { must(t, s.Down()) }()
+			must(t, s.linkCopies("n1", "/dev/shm"))
+			job, out := startPerl(t, s, growsOnDemand)
+			endHog := hog(t, s, "130e6")
+			awaitFree(t, s, 0, 140<<20)
+			must(t, job.Signal(syscall.SIGUSR1))
+			awaitShortage(t, s, job.PID(), "Its next copy")
+			want := id.Node("n2")
+			if end == "takeover" {
+				must(t, s.KillGuests("n2"))
+				awaitShortage(t, s, job.PID(), "It has lost n2")
+				want = "n1"
+			}
+			endHog()
+			line, err := out.ReadString('\n')
+			if where := s.where(job.PID()); line != "grown\n" || where != want {
+				t.Fatalf("the process prints %q, %v on %s; want it on %s", line, err, where, want)
+			}
+			wantLetters(t, job, out, "150000000")
+		})
+	}
+}
+
+// TestSignalEndsWaitOnDisk: a signal reaches a process that does not fit into its home, and no other process dies.
+func TestSignalEndsWaitOnDisk(t *testing.T) {
+	for name, c := range map[string]struct{ handler, ends string }{
+		"fatal":   {"", "status 143"},
+		"handled": {`$SIG{TERM} = sub { exit 7 };`, "status (7|137)"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			need(t, "perl")
+			s, err := Up(lab.Options{Name: "signalled", Memory: 256 << 20})
+			must(t, err)
+			defer func() { must(t, s.Down()) }()
+			feature.Unless(t, hasRoom(s.CopyDir("n1")))
+			job, out := startPerl(t, s, c.handler+growsOnDemand)
+			bystander, _ := startAtHome(t, s, "perl", "-e", `$| = 1; $x = "b"; $x x= 170e6; $SIG{USR1} = sub { exit }; print "\n"; sleep 1000`)
+			awaitFree(t, s, 0, 100<<20)
+			must(t, job.Signal(syscall.SIGUSR1))
+			_, err = out.ReadString('\n')
+			must(t, err)
+			must(t, s.KillGuests("n2"))
+			awaitShortage(t, s, job.PID(), "waits on disk")
+			must(t, job.Signal(syscall.SIGTERM))
+			if err := job.Wait(); !regexp.MustCompile(c.ends).MatchString(fmt.Sprint(err)) {
+				t.Errorf("the job ends with %v, want %s", err, c.ends)
+			}
+			must(t, bystander.Signal(syscall.SIGUSR1))
+			must(t, bystander.Wait())
+		})
+	}
 }
 
 // TestEvictedGuestWaitsOnDisk: home refuses a guest for which it has no memory, and ps says why. Home is not
