@@ -133,7 +133,7 @@ func (f *Freeze) prepare() error {
 //  4. In a homecoming, home keeps later signals. Its answer follows the last signal that it has sent.
 func (f *Freeze) stop() error {
 	m := f.m
-	f.wasHalted = m.halted || !m.haltKnown && m.process.IsStopped() // by an earlier agent, or before a SIGCONT that waits
+	f.wasHalted = m.halted || m.continues || !m.haltKnown && m.process.IsStopped() // by an earlier agent
 	if f.copying {
 		if err := m.spare(f.tracer); err != nil {
 			return err

@@ -145,7 +145,7 @@ func (m *Machine) Signal(b wire.SignalBody, cores bool) {
 		s.preferred = b.TID
 	}
 	if m.halted && b.Info.Signo() == abi.SIGCONT { // a SIGSTOP to the guest now would discard this signal
-		m.halted, m.haltKnown = false, false
+		m.halted, m.continues = false, true
 	}
 	if m.isOrphan(&s) || s.info.Code() == abi.SITimer && m.defersTimer(&s) || merges(m.waiting, &s) {
 		return
@@ -247,6 +247,7 @@ func (m *Machine) Queued(ok bool) {
 		return
 	}
 	m.events.Note("queued", 0, 0, int64(m.entering[m.passed].info.Signo()))
+	m.continues = m.continues && m.entering[m.passed].info.Signo() != abi.SIGCONT
 	copy(m.entering[1:], m.entering[:m.passed])
 	m.entering, m.queued = m.entering[1:], true
 }

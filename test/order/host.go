@@ -252,7 +252,11 @@ func (h *host) checkLasts(tid id.HomePID) {
 func (h *host) Now() int64        { return int64(h.w.now) + 1 }
 func (h *host) Start(work func()) { work() }
 func (h *host) IsKilled() bool    { return h.missed }
-func (h *host) IsStopped() bool   { return h.p.halted }
+
+// IsStopped misses a SIGSTOP of this agent while the leader waits for an answer, as /proc does.
+func (h *host) IsStopped() bool {
+	return h.p.halted && (h.p.task(leader).at != notified || h.w.had[hostDies] > 0)
+}
 
 func (h *host) ReadMemory(a mem.Addr, b []byte) (int, error) {
 	if h.missed = h.doomed; h.missed {
