@@ -18,6 +18,7 @@ type breach struct {
 // breaks is emptied when the next release is recorded.
 var breaks = []breach{
 	{record: "commands.txt", fact: `^mosixctl sim office$`, words: "`mosixctl sim office` is removed"},
+	{record: "processes.txt", subject: `ps -o pid,late$`, words: "`ps` has no column `late`"},
 }
 
 func breaksOf(record string) (list []breach) {
