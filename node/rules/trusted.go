@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 
+	"mosix/internal/config"
 	"mosix/internal/id"
 	"mosix/node/control"
 )
@@ -28,7 +29,7 @@ func trusts(f userFile, node id.Node) error {
 	if f.path == "" {
 		return fmt.Errorf("it has no home directory of its own for ~/%s", trustedPath)
 	}
-	for line := range strings.Lines(string(f.text)) {
+	for line := range strings.Lines(config.Text(f.text)) {
 		names, _, _ := strings.Cut(line, "#")
 		if slices.Contains(strings.Fields(names), string(node)) {
 			return nil

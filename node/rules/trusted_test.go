@@ -4,6 +4,7 @@ import (
 	"strings"
 	"testing"
 
+	"mosix/internal/config"
 	"mosix/internal/id"
 )
 
@@ -16,6 +17,7 @@ func TestTrustedNodes(t *testing.T) {
 		fails  string
 	}{
 		{list, "n1", ""},
+		{list + `printf '\357\273\277n1\r\n' >$f`, "n1", ""},
 		{list, "n2", "echo 'n2' >>~/" + trustedPath},
 		{list, "n3", "echo 'n3'"},
 		{":", "a';b", `echo 'a'\'';b'`},
@@ -35,7 +37,7 @@ func FuzzTrustedNodes(f *testing.F) {
 	f.Add("n0 n1 # n2\r\n", "n1")
 	f.Fuzz(func(t *testing.T, text, node string) {
 		err := trusts(userFile{path: "list", text: []byte(text)}, id.Node(node))
-		if err == nil && (node == "" || !strings.Contains(text, node)) {
+		if err == nil && (node == "" || !strings.Contains(config.Text([]byte(text)), node)) {
 			t.Errorf("%q lists %q", text, node)
 		}
 	})
