@@ -92,6 +92,9 @@ func ParseToken(s string) (Token, error) {
 	if len(s) > maxToken {
 		return Token{}, fmt.Errorf("%w: it is too long", ErrToken)
 	}
+	if strings.TrimSpace(s) == "" {
+		return Token{}, fmt.Errorf("%w: it is empty. A token comes from: sudo mosixctl cluster token", ErrToken)
+	}
 	text, ok := strings.CutPrefix(strings.Join(strings.Fields(s), ""), tokenPrefix)
 	if !ok {
 		return Token{}, fmt.Errorf("%w: it does not begin with %q", ErrToken, tokenPrefix)

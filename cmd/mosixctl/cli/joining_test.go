@@ -36,3 +36,13 @@ func TestSetNameInADropIn(t *testing.T) {
 		t.Errorf("the name is %q, %v", c.Name, err)
 	}
 }
+
+func TestPastedToken(t *testing.T) {
+	t.Parallel()
+	for _, pasted := range []string{"mosix-abc", "\ufeffmosix-abc", "  sudo mosixctl cluster join mosix-abc"} {
+		got := pastedToken([]byte(pasted))
+		if got != "mosix-abc" {
+			t.Errorf("the token in %q is %q", pasted, got)
+		}
+	}
+}

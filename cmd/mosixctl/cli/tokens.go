@@ -7,12 +7,14 @@ import (
 	"io"
 	"os"
 	"strconv"
+	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
 
 	"mosix/cmd/mosixctl/cli/console"
 	"mosix/internal/admission"
+	"mosix/internal/config"
 	"mosix/internal/kern"
 	"mosix/node/api"
 )
@@ -144,10 +146,20 @@ func (a *app) tokenText(arg string) (string, error) {
 	f, isFile := a.In.(*os.File)
 	if !isFile || !kern.IsTerminal(f) {
 		b, err := io.ReadAll(in)
-		return string(b), err
+		return pastedToken(b), err
 	}
 	fmt.Fprint(a.Err, "Paste the token, and press Enter: ")
 	lines := bufio.NewScanner(in)
 	lines.Scan()
-	return lines.Text(), lines.Err()
+	return pastedToken(lines.Bytes()), lines.Err()
+}
+
+// pastedToken returns the token in b. That is all of b, or the argument of a printed join command.
+func pastedToken(b []byte) string {
+	text := config.Text(b)
+	_, argument, isCommand := strings.Cut(text, "mosixctl cluster join ")
+	if isCommand {
+		return argument
+	}
+	return text
 }
