@@ -30,7 +30,7 @@ const onlyThread = 1 << 23 // above the largest pid_max
 
 // unparked returns a connected Shadow with one thread, whose stub makes no calls.
 func unparked() (*Shadow, *results, *bytes.Buffer) {
-	const slots = 4 // the last one is for held writes
+	const slots = 4
 	out, log := &results{}, &bytes.Buffer{}
 	s := &Shadow{PID: onlyThread, Region: &region.Region{B: make([]byte, stub.SlotOff(slots)), Slots: slots}, slots: map[id.HomePID]*slot{},
 		log: slog.New(slog.NewTextHandler(log, nil)), overspent: true}

@@ -13,7 +13,6 @@
 //	region      memory that an agent shares with a shadow or a guest; it outlives the agent
 //	store       the file at home that has the copy
 //	epoch       the number of a process's move; it tells the frames of two stays apart
-//	held call   output that home has answered, and makes only after the next copy
 //	shadow      the original process, parked at home
 //	guest       the instance that computes on the host; it has effects only through its shadow
 //	family      processes that share memory, and have left together
