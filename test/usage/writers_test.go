@@ -44,7 +44,7 @@ func TestLargeWritersRunAtHome(t *testing.T) {
 
 	// A writer stays, although n2 is idle. A process that only computes leaves.
 	u.root().run("mosixctl nostay --system")
-	u.await("mosixctl why-not "+native, `(?s)it writes or reads a pipe too often.*fewer and larger transfers would help.*--protect off it could leave`)
+	u.await("mosixctl why-not "+native, `(?s)it writes, or reads from a pipe, too often.*fewer and larger transfers would help.*--protect off it could leave`)
 	computes := u.background(`sh -c 'while :; do :; done'`)
 	u.await("mosixctl ps -o pid,where", computes+` +n2`)
 	u.expect("mosixctl ps -o pid,where,moves", 0, `(?m)^ *`+native+` +n1 +0$`)

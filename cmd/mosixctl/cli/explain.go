@@ -22,8 +22,10 @@ func (a *app) explainCommand() *cobra.Command {
 		Use:        "explain PROCESS...",
 		SuggestFor: []string{"why", "describe"},
 		Short:      "Show whether a process may move, and what mosix has done with it",
-		Long: "Show whether you or the balancer may move a process, whether you can save it, and every reason why not. The process is not touched.\n\n" +
-			"If it has run on another node, also show where and why. That history stays after the process has ended: name it by its PID, or give --ended.\n\n" + processHelp,
+		Long: "Show whether you or the balancer may move a process, whether you can save it, and every reason\n" +
+			"why not. The process is not touched.\n\n" +
+			"If it has run on another node, also show where and why. That history stays after the process has\n" +
+			"ended: name it by its PID, or give --ended.\n\n" + processHelp,
 		Args: cobra.MinimumNArgs(1),
 		RunE: func(c *cobra.Command, args []string) error {
 			return a.eachProcess(c.Context(), args, func(p id.Process) error { return a.explain(c.Context(), p, verbose) })

@@ -30,7 +30,7 @@ may not move is not touched. On a terminal, a long move shows its progress. A pr
 memory faster than the link carries it is slowed down until the move ends. Ctrl-C cancels the move
 if that is still possible, and prints where the process is.
 
-Home keeps a copy of the process, and the memory that it shares with others stays at home. With
+Home keeps a copy of the process. If it shares memory with others, that memory stays at home. With
 --protect off, all processes that share that memory move together, such as the ranks of an MPI job.
 They have no copy, and are lost with their host. The flag holds for this move. It replaces the key
 protect and your own rules, but not a rule of the administrator.
@@ -57,7 +57,7 @@ continues where it was. Of several processes, the first one that has not moved d
 		},
 	})
 	c.Flags().BoolVar(&allowPrivileged, "allow-privileged", false, "also move a process of root or with capabilities (root only); the other node can then act here with its rights")
-	c.Flags().BoolVar(&alone, "alone", false, "leave the processes with which it shares memory at home, and that memory too")
+	c.Flags().BoolVar(&alone, "alone", false, "move only this process and leave its shared memory at home, also with --protect off")
 	c.Flags().StringVar(&strategy, "strategy", strategy, api.Precopy+" copies memory while the process runs; "+api.StopAndCopy+" while it is stopped")
 	c.Flags().StringVar(&protect, "protect", "", "whether the process survives the loss of that node: on, strict or off")
 	_ = c.RegisterFlagCompletionFunc("protect", completeProtect) // fails only if the flag does not exist

@@ -189,7 +189,7 @@ func (fs *findings) cluster(f Facts) {
 	if len(f.Peers) > 0 {
 		return
 	}
-	fs.problem(Cluster, "alone", "sudo mosixctl cluster token", "No other node is alive. To add a machine, print a line here and run it there.")
+	fs.problem(Cluster, "alone", "sudo mosixctl cluster token", "No other node is alive. To add a machine, print a token here, and paste it into mosixctl cluster join there.")
 	fs.remark(Cluster, "ports", f.openPorts(), "If other nodes run, a firewall may close the ports %d to %d.", f.Self.Port, f.Self.Port+2)
 	if len(f.Self.Seeds) == 0 {
 		how := "multicast DNS is off"
