@@ -20,8 +20,8 @@ import (
 // the guest home. At home the thread executes the instruction and faults again, and home's kernel
 // writes the core file.
 //
-// A guest that blocks the fault signal dies on its host without a core file. So does a guest whose
-// stack has no room for the handler.
+// A guest that blocks the fault signal dies on its host. So does a guest whose stack has no room for
+// the handler. Only a takeover then gives it a core file.
 //
 // On another kind of processor the guest always gets that handler for SIGILL, even if the program has its own.
 // The instruction is then executed at home (decision 0026). SIGSEGV may be caught too (decision 0047).
