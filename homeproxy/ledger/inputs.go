@@ -2,6 +2,7 @@ package ledger
 
 import (
 	"regexp"
+	"strings"
 
 	"mosix/homeproxy"
 	"mosix/internal/abi"
@@ -23,6 +24,16 @@ type look struct {
 
 // generated matches the paths whose files the kernel makes up, and that lead elsewhere for the agent.
 var generated = regexp.MustCompile(`^/(proc|sys|dev/(fd|stdin|stdout|stderr))(/|$)`)
+
+// shortcut matches the paths that lead from there to an ordinary file. They are links, unless the match ends with a slash.
+var shortcut = regexp.MustCompile(`^/(dev/(fd/\d+|stdin|stdout|stderr)|proc/[^/]+(/task/\d+)?/(fd/\d+|cwd|root))(/|$)`)
+
+// takesShortcut reports whether the call c reaches a file by such a path, at which home cannot watch it.
+func takesShortcut(c Call, path string) bool {
+	_, _, follows := homeproxy.Named(c.Request)
+	match := shortcut.FindString(path)
+	return match != "" && (follows || strings.HasSuffix(match, "/"))
+}
 
 // lookOf returns the look that the call c names by path. ok is false if no entry is needed for it.
 func (l *Ledger) lookOf(c Call, path string) (in look, ok bool) {
@@ -48,7 +59,7 @@ func (l *Ledger) firstLookUp(c Call, d Descriptor, p Process) []Entry {
 // open covers a descriptor that is younger than the cut.
 func (l *Ledger) firstRead(c Call, fd int32, d Descriptor) []Entry {
 	isNew := !l.since.opened[fd] && !l.since.seen[look{file: d.File}]
-	if !isNew || !d.Type.Seeks() || d.Generated || d.Unlinked || !showsContent(c.Request, d) {
+	if !isNew || !d.Type.Seeks() || d.Generated || !showsContent(c.Request, d) {
 		return nil
 	}
 	return []Entry{{Kind: Looks, FD: fd, File: d.File, N: d.Changed, Size: d.Size}}
@@ -57,6 +68,10 @@ func (l *Ledger) firstRead(c Call, fd int32, d Descriptor) []Entry {
 // showsContent reports whether the result of r depends on the content of its file d. An owed lseek stands
 // for the reads that the host has answered.
 func showsContent(r homeproxy.Request, d Descriptor) bool {
+	const fgetxattr, flistxattr = 193, 196
+	if r.Nr == fgetxattr || r.Nr == flistxattr {
+		return true
+	}
 	_, reads := homeproxy.ReadsContent(r)
 	_, stats := homeproxy.StatBuffer(r.Nr, r.Args)
 	return reads || stats && !d.Directory || r.Nr == abi.SysLseek && !homeproxy.Tells(r)

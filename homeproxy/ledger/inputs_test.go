@@ -46,10 +46,35 @@ func TestLooksByName(t *testing.T) {
 	}
 }
 
+func TestShortcutsAreEffects(t *testing.T) {
+	for _, c := range []struct {
+		nr     uint32
+		path   string
+		effect bool
+	}{
+		{abi.SysOpenat, "/dev/stdin", true},
+		{abi.SysOpenat, "/dev/fd/3", true},
+		{abi.SysNewfstatat, "/proc/7/task/8/fd/3", true},
+		{syscall.SYS_READLINKAT, "/proc/self/cwd/link", true},
+		{syscall.SYS_READLINKAT, "/proc/self/fd/3", false},
+		{abi.SysOpenat, "/proc/self/fd", false},
+		{abi.SysOpenat, "/proc/self/fdinfo/3", false},
+	} {
+		h := &home{Ledger: New(), w: newWorld()}
+		if made := h.call(named(c.nr, c.path, 0)); made == c.effect {
+			t.Errorf("call %d for %s: made without a copy: %v", c.nr, c.path, made)
+		}
+	}
+}
+
 func TestLooksByDescriptor(t *testing.T) {
 	mapping := homeproxy.Request{Nr: abi.SysMmap, Args: [6]uint64{1: 1, 3: abi.MapPrivate, 4: input}}
 	read := homeproxy.Request{Nr: abi.SysRead, Args: [6]uint64{0: input, 2: 1}}
-	for _, r := range []homeproxy.Request{mapping, read, request(syscall.SYS_GETDENTS64, input, ""), request(syscall.SYS_FSTAT, input, "")} {
+	looks := []homeproxy.Request{mapping, read}
+	for _, nr := range []uint32{syscall.SYS_GETDENTS64, syscall.SYS_FSTAT, syscall.SYS_FGETXATTR, syscall.SYS_FLISTXATTR} {
+		looks = append(looks, request(nr, input, ""))
+	}
+	for _, r := range looks {
 		h := &home{Ledger: New(), w: newWorld()}
 		for copies := range 2 {
 			h.call(r)

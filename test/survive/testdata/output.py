@@ -1,7 +1,7 @@
 """output.py SCENE: a parent at home checks the output and the inputs of a child that it has moved to n2.
 
-The two take turns without a call that forces a copy. The child counts its steps by the position of a
-descriptor, and the parent by the size of a file. The parent prints a line when it needs the help of root.
+The two take turns without a call that forces a copy. Each counts its steps by the position of a
+descriptor, which is no input. The parent prints a line when it needs the help of root.
 """
 import ctypes, fcntl, mmap, os, select, signal, subprocess, sys, time
 
@@ -39,18 +39,19 @@ class Job:
     """Runs the generator body in a child, up to its first yield at home, and then on n2."""
 
     def __init__(self, body, *flags):
-        self.turns = os.open(".", os.O_TMPFILE | os.O_RDWR)  # a file with a name would count as an input
+        self.turns = os.open(".", os.O_TMPFILE | os.O_RDWR)
         self.steps, self.pid = 1, os.fork()
         if self.pid == 0:
             ctypes.CDLL(None).prctl(1, signal.SIGKILL)  # PR_SET_PDEATHSIG, for a scene that fails
-            for fd in STEPS, TURNS:
-                own = os.open(f"/proc/self/fd/{self.turns}", os.O_RDONLY | os.O_NOATIME)  # a new atime can force a copy
+            steps = os.open(".", os.O_TMPFILE | os.O_RDWR)
+            for fd, path in (STEPS, f"/proc/self/fd/{steps}"), (TURNS, f"/proc/{os.getppid()}/fdinfo/{self.turns}"):
+                own = os.open(path, os.O_RDONLY | os.O_NOATIME)  # a new atime can force a copy
                 os.dup2(own, fd)
                 os.close(own)
             for step, _ in enumerate(body(), 1):
                 os.lseek(STEPS, step, os.SEEK_SET)
                 os.times()  # the host may have kept the lseek until this call
-                while not os.pread(TURNS, 1, step - 1):
+                while int(os.pread(TURNS, 99, 0).split()[1]) < step:
                     time.sleep(0.01)
             os._exit(0)
         self.await_step()
@@ -206,6 +207,18 @@ def read_input():
 def opened_input():
     seen_before("rate", "1")
     surprise(lambda: open("rate").read, lambda: os.remove("rate"), "1")
+
+
+def nameless_input():
+    fd = os.open(".", os.O_TMPFILE | os.O_RDWR | os.O_NOATIME)
+    os.write(fd, b"1")
+    surprise(lambda: os.pread(fd, 9, 0).decode, lambda: os.write(fd, b"2"), "1")
+
+
+def reopened_input():
+    seen_before("rate", "1")
+    fd = os.open("rate", os.O_RDONLY)
+    surprise(lambda: os.read(os.open(f"/dev/fd/{fd}", os.O_RDONLY), 9).decode, lambda: write("rate", "2"), "1")
 
 
 def mapped_input():
