@@ -1,6 +1,7 @@
 package watchdog
 
 import (
+	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -9,6 +10,9 @@ import (
 // usageColumns are the columns of ps that show CPU time or memory.
 var usageColumns = strings.Fields(`time cputime cputimes times bsdtime atime pcpu %cpu cp cuc cuu
 	rss rssize rsz vsz vsize sz size drs pss uss pmem %mem`)
+
+// usageFormat matches an argument that chooses a set of such columns, as in ps u -p 7 or ps vhp 7.
+var usageFormat = regexp.MustCompile(`^([hw]*[uv][hw]*p?|-F)$`)
 
 // asksForUsage reports whether the arguments of ps select the job, and name a column with CPU time
 // or memory. The default columns do not count: scripts use ps -p to see whether a process lives.
@@ -21,7 +25,7 @@ func asksForUsage(args []string, job Line) bool {
 		has("--ppid") && len(job) > 1 && number(job[1].PID) ||
 		(has("-g") || has("-s") || has("--sid")) && (number(p.Session) || number(p.Group)) ||
 		has("-C") && has(p.Name)
-	return selected && slices.ContainsFunc(usageColumns, has)
+	return selected && (slices.ContainsFunc(usageColumns, has) || slices.ContainsFunc(args, usageFormat.MatchString))
 }
 
 // wordsOf splits arguments into options and the items of their lists: -orss=,time gives -o, rss and time.

@@ -62,7 +62,7 @@ func TestJudge(t *testing.T) {
 func TestPS(t *testing.T) {
 	for args, want := range map[string]Interest{
 		"-o rss= -p 50": Watchdog, "-p50 -opid,%cpu": Watchdog, "o cputimes:9 49,50": Watchdog, "--ppid=40 --format vsz": Watchdog,
-		"-g 30 -o rss": Watchdog, "-C sim -o time": Watchdog,
+		"-g 30 -o rss": Watchdog, "-C sim -o time": Watchdog, "u -p 50": Watchdog, "vhp 50": Watchdog, "-F -p 50": Watchdog, "u": None,
 		"aux": None, "-eo pid,rss,time": None, "-p 50": None, "-o s= -p 50": None, "-o etime -p 50": None, "-o rss -p 40": None,
 	} {
 		if got := Judge(job, ps(script, args)); got != want {

@@ -53,6 +53,8 @@ func openIn(proc *os.File, pid int) (files []*file) {
 		add(name, dir+"/"+name)
 		add("task/"+name, dir+"/task/"+dir+"/"+name)
 	}
-	add("smaps_rollup", dir+"/smaps_rollup")
+	for _, name := range []string{"sched", "smaps", "smaps_rollup"} {
+		add(name, dir+"/"+name)
+	}
 	return files
 }

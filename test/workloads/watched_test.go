@@ -34,6 +34,7 @@ func TestWatched(t *testing.T) {
 		{"memory by ps", `mkfifo grow; awk 'BEGIN { getline <"grow"; s = "x"; for (i = 0; i < 25; i++) s = s s; getline <"grow" }' & p=$!
 			exec 3>grow; leave; echo >&3; await '[ $(ps -o rss= -p $p) -gt 32000 ]'; came`},
 		{"a file that was open before", `idle; exec 3</proc/$p/statm; leave; read line <&3; came`},
+		{"the memory of each area", `idle; leave; read line </proc/$p/smaps; came`},
 		{"threads, from a subshell", `idle; leave; (while sleep 0.2; do cat /proc/$p/task/*/stat; done >/dev/null) & came`},
 		{"watched before the move", `idle; leave; read line </proc/$p/status; came
 			leave; await '[ $(mosixctl events --pid $p | grep -c "came home") = 2 ]'`},
