@@ -22,7 +22,7 @@ type kind struct {
 	args []string
 	who  lab.As // owner of the process; user1 asks
 	want string // the reason that explain must give; empty if the process may move
-	goes bool   // it moves by command, together with the processes that share its memory
+	goes bool   // it moves with --protect off, together with the processes that share its memory
 }
 
 // TestExplain: explain says why a process cannot move, and does not disturb it.
@@ -97,7 +97,7 @@ func explainKind(c *cluster.Cluster, k kind) (string, error) {
 			why = err.Error()
 			continue
 		}
-		if (k.want == "" || k.goes) != e.Movable && asker.User != "root" {
+		if (k.want == "") != e.Movable && asker.User != "root" {
 			return "", fmt.Errorf("asked by %s: movable: %v, %v", asker.User, e.Movable, e.Refusals)
 		}
 		if k.want == "" {
@@ -118,7 +118,7 @@ func explainKind(c *cluster.Cluster, k kind) (string, error) {
 		}
 	}
 	if k.want != "" {
-		r, err := c.Migrate("n1", cluster.User1, pid, "n2")
+		r, err := c.Migrate("n1", cluster.User1, pid, "n2", "--protect=off")
 		if err != nil {
 			return "", err
 		}

@@ -62,7 +62,7 @@ func TestRunProtect(t *testing.T) {
 	c := cluster.Start(t, lab.Options{Name: "runprotect", Nodes: 2, Protect: "on"})
 	u := userOn(t, c, "n1")
 	cases := []struct{ line, want string }{
-		{`mosixctl run --protect off -- sh -c 'setsid sleep 1000 &'`, `"exists":false.*run --protect`},
+		{`mosixctl run --protect off -- sh -c 'setsid sleep 1000 &'`, `"exists":false.*--protect off`},
 		{`mosixctl run --protect strict -- sleep 1001`, `"exists":true`},
 		{`mosixctl run --protect off -- mosixctl run --protect on -- sleep 1002`, `"exists":true`},
 		{`sleep 1003`, `"exists":true`},
