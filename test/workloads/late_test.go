@@ -14,14 +14,14 @@ import (
 	"mosix/test/wait"
 )
 
-// TestLateErrors fills the disk after home has reported room, so that a write fails which the host
+// TestLateErrors lowers RLIMIT_FSIZE after home has reported room, so that a write fails which the host
 // has answered. The error must reach the next call on that file once, or else the exit status.
+// A disk that fills at that moment causes no error, because home has reserved the room.
 func TestLateErrors(t *testing.T) {
 	cluster.Parallel(t)
 	w := Workload{Name: "late", Uses: []string{"late"}}
 	build(t, w)
 	files, _ := programs.BuildAll([]Workload{w})
-	// The host answers these writes. For a protected guest, home holds them and also their close.
 	c := lateLab{Cluster: cluster.Start(t, lab.Options{Name: "late", Nodes: 2, Protect: unprotected, Bind: files}), t: t}
 	c.ExpectErrors("before it was told that a write had failed")
 	_, err := c.Shell("n1", cluster.Root, "cd /tmp && mkdir disk && truncate -s 128M image && "+
@@ -55,28 +55,29 @@ func TestLateErrors(t *testing.T) {
 		want        string
 		event       bool
 	}{
+		{"full disk", "full fsync close", nil, "fsync=0 close=0 size=8232 status 0", false},
 		{"exit_group", "", nil, "status 1", true},
 		{"exit", "exit", nil, "status 1", true},
 		{"own status", "five", nil, "status 5", true},
 		{"killed", "kill", nil, "status 143", true},
 		{"last thread", "thread exit", nil, "status 1", true},
 		{"dropped", "reader drop", nil, "reader=0 status 1", true},
-		{"write", "reader write write", nil, "reader=0 write=28 write=0 status 0", false},
-		{"fsync", "fsync fsync close", nil, "fsync=28 fsync=0 close=0 status 0", false},
-		{"close", "close close", nil, "close=28 close=9 status 0", false},
-		{"reopened", "reopen sendfile fsync", nil, "sendfile=28 fsync=0 status 0", false},
+		{"write", "reader write write", nil, "reader=0 write=27 write=0 status 0", false},
+		{"fsync", "fsync fsync close", nil, "fsync=27 fsync=0 close=0 status 0", false},
+		{"close", "close close", nil, "close=27 close=9 status 0", false},
+		{"reopened", "reopen sendfile fsync", nil, "sendfile=27 fsync=0 status 0", false},
 		{"home exit", "home reader", nil, "reader=0 status 1", true},
 		{"home last thread", "home thread exit", nil, "status 1", true},
 		{"home killed", "home kill", nil, "status 143", true},
-		{"home close", "home stop close close", nil, "stopped close=28 close=9 status 0", false},
-		{"home threads", "home sleeper thread writev reader fsync", nil, "writev=28 reader=0 fsync=0 status 0", false},
-		{"home exec", "home thread exec range", nil, "range=28 status 0", false},
-		{"exec", "exec write write", nil, "write=28 write=0 status 0", false},
+		{"home close", "home stop close close", nil, "stopped close=27 close=9 status 0", false},
+		{"home threads", "home sleeper thread writev reader fsync", nil, "writev=27 reader=0 fsync=0 status 0", false},
+		{"home exec", "home thread exec range", nil, "range=27 status 0", false},
+		{"exec", "exec write write", nil, "write=27 write=0 status 0", false},
 		{"exec exit", "exec", nil, "status 1", true},
-		{"recalled", "wait fdatasync fsync", comeHome, "fdatasync=28 fsync=0 status 0", false},
-		{"recalled while stopped", "wait fsync", comeHomeStopped, "fsync=28 status 0", false},
-		{"leaves again", "home sleeper fsync wait close", func(c lateLab, pid int) { c.move(pid, "n2") }, "fsync=28 close=0 status 0", false},
-		{"agent dies", "wait fsync fsync", restart, "fsync=28 fsync=0 status 0", false},
+		{"recalled", "wait fdatasync fsync", comeHome, "fdatasync=27 fsync=0 status 0", false},
+		{"recalled while stopped", "wait fsync", comeHomeStopped, "fsync=27 status 0", false},
+		{"leaves again", "home sleeper fsync wait close", func(c lateLab, pid int) { c.move(pid, "n2") }, "fsync=27 close=0 status 0", false},
+		{"agent dies", "wait fsync fsync", restart, "fsync=27 fsync=0 status 0", false},
 		{"home agent dies", "home wait", restart, "status 137", false},
 	} {
 		t.Run(x.name, func(t *testing.T) {
@@ -85,7 +86,7 @@ func TestLateErrors(t *testing.T) {
 			if got != x.want {
 				t.Fatalf("got %q, want %q\n%s", got, x.want, c.Says(pid))
 			}
-			const file = `"/tmp/disk/out": no space left on device`
+			const file = `"/tmp/disk/out": file too large`
 			if x.event {
 				wait.For(c.t, "the event", func() bool { return strings.HasSuffix(c.event(cluster.User1, pid), file) })
 				if e := c.event(lab.As{User: "user2"}, pid); e == "" || strings.Contains(e, "/tmp/disk") {
@@ -103,7 +104,7 @@ type lateLab struct {
 	t *testing.T
 }
 
-// run runs the program late on n2, and returns its output. It starts again if the disk was not filled
+// run runs the program late on n2, and returns its output. It starts again if its parent has not acted
 // between home's report of room and the last write.
 func (c lateLab) run(steps string, meanwhile func(lateLab, int)) (pid int, out string) {
 	const tries = 8

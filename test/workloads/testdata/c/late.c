@@ -1,7 +1,9 @@
 /*
- * late DIR STEP...: a child writes to DIR/out, and its parent fills the disk before the child's last
+ * late DIR STEP...: a child writes to DIR/out, and its parent limits the size of its files before its last
  * write. Then the child takes the steps, and prints the errno of each call. At last the parent prints
  * the child's status, which is 77 if the last write itself has returned the error.
+ *
+ * If the first step is "full", the parent fills the disk instead, and also prints the size of the file.
  *
  * At the start and in the step "wait", the child writes its PID to the file "waits", and waits until
  * that file is removed.
@@ -16,6 +18,7 @@
 #include <string.h>
 #include <sys/epoll.h>
 #include <sys/mman.h>
+#include <sys/resource.h>
 #include <sys/sendfile.h>
 #include <sys/stat.h>
 #include <sys/syscall.h>
@@ -51,7 +54,7 @@ static void *steps(void *arg)
 	for (char **s = arg; *s; s++) {
 #define IS(name) (strcmp(*s, name) == 0)
 #define CALL(name, call) if (IS(name)) dprintf(1, "%s=%d ", name, (call) < 0 ? errno : 0)
-		CALL("write", pwrite(FD, "x", 1, 0)); /* the first page exists: the disk has room for this */
+		CALL("write", pwrite(FD, "x", 1, 0)); /* within the limit */
 		CALL("writev", writev(FD, &(struct iovec){data, 1}, 1));
 		CALL("sendfile", sendfile(FD, open("/proc/thread-self/exe", O_RDONLY), NULL, 1));
 		CALL("fsync", fsync(FD));
@@ -92,11 +95,22 @@ static double now(void)
 	return t.tv_sec + t.tv_nsec / 1e9;
 }
 
+static void fill(int dir)
+{
+	int filler = openat(dir, "filler", O_WRONLY | O_CREAT, 0600);
+	off_t at = 0;
+	for (off_t n = 1 << 26; n >= 4096; n /= 2)
+		while (fallocate(filler, 0, at, n) == 0)
+			at += n;
+}
+
 int main(int argc, char **argv)
 {
 	if (strcmp(argv[0], "exec") == 0 || argc < 2)
 		steps(argv + 1);
 	int dir = open(argv[1], O_PATH), status;
+	int fills = argc > 2 && strcmp(argv[2], "full") == 0;
+	signal(SIGXFSZ, SIG_IGN);
 	unlinkat(dir, "out", 0);
 	unlinkat(dir, "filler", 0);
 	pid_t child = fork();
@@ -116,11 +130,10 @@ int main(int argc, char **argv)
 	while (fstatat(dir, "out", &st, 0) != 0 || st.st_size < SMALL)
 		usleep(2000);
 	usleep(20000); /* home looks for room after the write */
-	int filler = openat(dir, "filler", O_WRONLY | O_CREAT, 0600);
-	off_t at = 0;
-	for (off_t n = 1 << 26; n >= 4096; n /= 2)
-		while (fallocate(filler, 0, at, n) == 0)
-			at += n;
+	if (fills)
+		fill(dir);
+	else
+		prlimit(child, RLIMIT_FSIZE, &(struct rlimit){4096, 4096}, NULL);
 	fstatat(dir, "out", &st, 0);
 	int in_time = st.st_size <= 4096;
 	while (waitpid(child, &status, WUNTRACED) == child && WIFSTOPPED(status)) {
@@ -128,6 +141,8 @@ int main(int argc, char **argv)
 		dprintf(1, "stopped ");
 		kill(child, SIGCONT);
 	}
+	if (fills && fstatat(dir, "out", &st, 0) == 0)
+		printf("size=%ld ", (long)st.st_size);
 	printf("status %d\n", !in_time ? 77 : WIFEXITED(status) ? WEXITSTATUS(status) : 128 + WTERMSIG(status));
 	return 0;
 }
