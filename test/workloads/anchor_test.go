@@ -126,7 +126,6 @@ func TestCrashDuringTouch(t *testing.T) {
 // TestStoppedWhileTouching: a process that is stopped in the middle of its accesses can move home.
 func TestStoppedWhileTouching(t *testing.T) {
 	cluster.Parallel(t)
-	// A protected guest cannot come home while it is stopped and home holds output for a pipe.
 	s := startSharer(t, unprotected)
 	for range 6 {
 		// A stopped shadow gets the request, or SIGSTOP finds it in a burst.

@@ -1,9 +1,9 @@
 package workloads
 
 import (
-	"fmt"
 	"os"
 	"path/filepath"
+	"strconv"
 	"strings"
 	"testing"
 	"time"
@@ -27,7 +27,7 @@ func TestReserved(t *testing.T) {
 		go func() {
 			defer close(done)
 			for {
-				for pid, kib := range pageTables(Program("reserved")) {
+				for pid, kib := range pageTables() {
 					most, pids[pid] = max(most, kib), true
 				}
 				select {
@@ -56,21 +56,27 @@ func TestReserved(t *testing.T) {
 	t.Logf("page tables of up to %d KiB in %d processes", most, len(pids))
 }
 
-// pageTables returns the size of the page tables, in KiB, of each process of this machine that is
-// called name.
-func pageTables(name string) map[string]int {
+// pageTables returns the size of the page tables, in KiB, of the program and its guest. A guest lacks
+// the program's name, so only its address space tells it from those of other tests.
+func pageTables() map[string]int {
 	out := map[string]int{}
 	all, _ := filepath.Glob("/proc/[0-9]*/status")
 	for _, f := range all {
-		b, err := os.ReadFile(f)
-		if err != nil || !strings.HasPrefix(string(b), "Name:\t"+name+"\n") {
-			continue
-		}
-		kib := 0
-		_, rest, _ := strings.Cut(string(b), "VmPTE:")
-		if _, err := fmt.Sscan(rest, &kib); err == nil { // fails if the process has just ended
-			out[f] = kib
+		b, _ := os.ReadFile(f) // empty if the process has just ended
+		status := string(b)
+		isProgram := strings.HasPrefix(status, "Name:\t"+Program("reserved")+"\n")
+		isGuest := strings.HasPrefix(status, "Name:\tmosix-guest\n") && kibOf(status, "VmSize:") > 200<<20
+		if isProgram || isGuest {
+			out[f] = kibOf(status, "VmPTE:")
 		}
 	}
 	return out
+}
+
+// kibOf returns a figure of /proc/PID/status, or 0 if that lacks it.
+func kibOf(status, key string) int {
+	_, rest, _ := strings.Cut(status, key)
+	figure, _, _ := strings.Cut(rest, "kB")
+	kib, _ := strconv.Atoi(strings.TrimSpace(figure))
+	return kib
 }
