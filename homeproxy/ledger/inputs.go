@@ -18,7 +18,6 @@ const mostInputs = 4096
 type look struct {
 	path    string
 	follows bool // the call follows a link at the end of the path
-	lists   bool // it opens the file, so the entries of a directory count
 	file    File
 }
 
@@ -38,7 +37,7 @@ func takesShortcut(c Call, path string) bool {
 // lookOf returns the look that the call c names by path. ok is false if no entry is needed for it.
 func (l *Ledger) lookOf(c Call, path string) (in look, ok bool) {
 	_, _, follows := homeproxy.Named(c.Request)
-	in = look{path: path, follows: follows, lists: homeproxy.Opens(c.Nr)}
+	in = look{path: path, follows: follows}
 	return in, path != "" && !generated.MatchString(path) && !l.since.seen[in]
 }
 
@@ -48,8 +47,8 @@ func (l *Ledger) firstLookUp(c Call, d Descriptor, p Process) []Entry {
 	if !isNew || d.File == (File{}) && !d.Missing {
 		return nil
 	}
-	e := Entry{Kind: Looks, Data: []byte(in.path), Follows: in.follows, Lists: in.lists, File: d.File}
-	if d.Type.Seeks() && (in.lists || !d.Directory) {
+	e := Entry{Kind: Looks, Data: []byte(in.path), Follows: in.follows, File: d.File}
+	if d.Type.Seeks() {
 		e.N, e.Size = d.Changed, d.Size
 	}
 	return []Entry{e}
@@ -74,14 +73,14 @@ func showsContent(r homeproxy.Request, d Descriptor) bool {
 	}
 	_, reads := homeproxy.ReadsContent(r)
 	_, stats := homeproxy.StatBuffer(r.Nr, r.Args)
-	return reads || stats && !d.Directory || r.Nr == abi.SysLseek && !homeproxy.Tells(r)
+	return reads || stats || r.Nr == abi.SysLseek && !homeproxy.Tells(r)
 }
 
 func (e Entry) look() look {
 	if len(e.Data) == 0 {
 		return look{file: e.File}
 	}
-	return look{path: string(e.Data), follows: e.Follows, lists: e.Lists}
+	return look{path: string(e.Data), follows: e.Follows}
 }
 
 // Inputs returns the Looks entries since the complete copy. Later calls of l do not change the result.

@@ -10,7 +10,6 @@ import (
 
 func TestLooksByName(t *testing.T) {
 	file := Descriptor{Type: Seekable, File: File{Inode: 7}, Changed: 1}
-	directory := Descriptor{Type: Seekable, Directory: true, File: File{Inode: 7}, Changed: 1}
 	missing := Descriptor{Type: Closed, Missing: true}
 	written, replaced := Descriptor{File: file.File, Changed: 2}, Descriptor{File: File{Inode: 8}, Changed: 1}
 	open, stat, access := named(abi.SysOpenat, "/x", 0), named(abi.SysNewfstatat, "/x", 0), named(syscall.SYS_FACCESSAT, "/x", 0)
@@ -20,17 +19,15 @@ func TestLooksByName(t *testing.T) {
 		now       Descriptor
 		surprises bool
 	}{
-		"an open file stays":             {open, file, file, false},
-		"it is removed before the read":  {open, file, Descriptor{}, true},
-		"it is replaced":                 {open, file, replaced, true},
-		"it is written":                  {open, file, written, true},
-		"a failed open finds a file":     {open, missing, file, true},
-		"a marker stays away":            {access, missing, Descriptor{}, false},
-		"a marker comes":                 {access, missing, file, true},
-		"a file of stat is written":      {stat, file, written, true},
-		"a listed directory gets a file": {open, directory, written, true},
-		"a directory of stat gets one":   {stat, directory, written, false},
-		"it is replaced by another":      {stat, directory, replaced, true},
+		"an open file stays":            {open, file, file, false},
+		"it is removed before the read": {open, file, Descriptor{}, true},
+		"it is replaced":                {open, file, replaced, true},
+		"it is written":                 {open, file, written, true},
+		"a failed open finds a file":    {open, missing, file, true},
+		"a marker stays away":           {access, missing, Descriptor{}, false},
+		"a marker comes":                {access, missing, file, true},
+		"a file of stat is written":     {stat, file, written, true},
+		"it is replaced by another":     {stat, file, replaced, true},
 	} {
 		h := &home{Ledger: New(), w: newWorld()}
 		call := Call{Request: c.call}

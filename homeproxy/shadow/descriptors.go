@@ -58,7 +58,7 @@ func typeOf(mode, major, minor uint32) ledger.Type {
 // describeProbed describes the file f, which a call of the process names. To undo the open
 // of a file would release the process's POSIX locks on it.
 func (ds *descriptors) describeProbed(f kern.FileFacts) ledger.Descriptor {
-	d := ledger.Descriptor{File: fileIn(f), Size: int64(f.Size), Changed: f.Ctime, Directory: f.Mode&syscall.S_IFMT == syscall.S_IFDIR}
+	d := ledger.Descriptor{File: fileIn(f), Size: int64(f.Size), Changed: f.Ctime}
 	if !ds.hasPOSIXLock(f.Inode) {
 		d.Type = typeOf(f.Mode, f.RdevMajor, f.RdevMinor)
 	}
@@ -100,7 +100,7 @@ func (ds *descriptors) Describe(fd int32) (d ledger.Descriptor) {
 	info, err2 := procfs.Default.FDInfo(s.PID, int(fd))
 	if err == nil && err2 == nil {
 		d = ledger.Descriptor{Type: typeOf(f.Mode, f.RdevMajor, f.RdevMinor), File: fileIn(f), Position: int64(info.Pos), Size: int64(f.Size),
-			Writes: info.Writable(), Directory: f.Mode&syscall.S_IFMT == syscall.S_IFDIR, Nonblocking: info.Flags&syscall.O_NONBLOCK != 0,
+			Writes: info.Writable(), Nonblocking: info.Flags&syscall.O_NONBLOCK != 0,
 			Cloexec: info.Flags&syscall.O_CLOEXEC != 0, Unlinked: f.Nlink == 0, Changed: f.Ctime}
 	} else if os.IsNotExist(err) {
 		d.Type = ledger.Closed

@@ -21,7 +21,7 @@ func TestOutputAndInputs(t *testing.T) {
 	must(t, err)
 	t.Cleanup(func() { must(t, site.Down()) })
 	for _, scene := range strings.Fields(`written killed threads reserved_room read_input opened_input mapped_input listed_input
-		nameless_input reopened_input missing_input cached_input changed_input_is_told`) {
+		directory_input nameless_input reopened_input missing_input cached_input changed_input_is_told`) {
 		t.Run(scene, func(t *testing.T) {
 			dir, err := site.newDir("n1")
 			must(t, err)

@@ -180,11 +180,11 @@ func TestCallsBehindSignals(t *testing.T) {
 f = open("/tmp/mapped", "w+"); f.truncate(4096); m = mmap.mmap(f.fileno(), 0, mmap.MAP_PRIVATE)
 s.signal(40, print); s.pthread_sigmask(s.SIG_BLOCK, [40]); print()
 while not os.path.exists("/tmp/go"): sum(range(10**5))
-print("held"); os.open("/dev/null", os.O_RDONLY)
+print("line"); os.open("/dev/null", os.O_RDONLY)
 while not os.path.exists("/tmp/end"): sum(range(10**5))
 print(len(list(i.takewhile(bool, (s.sigtimedwait([40], 0) for _ in i.count())))))`)
 			must(t, os.WriteFile(s.Path("n1", "/tmp/go"), nil, 0o644))
-			time.Sleep(200 * time.Millisecond) // output is held for longer; without it, the test only shows less
+			time.Sleep(200 * time.Millisecond) // lets the guest print; without it, the test only shows less
 			_, err = s.AgentKill("n1")
 			must(t, err)
 			_, err = s.Shell("n1", cluster.User1, fmt.Sprintf("for i in $(seq 500); do kill -40 %d; done; touch /tmp/end; echo >>/tmp/mapped", cmd.PID()))
@@ -195,7 +195,7 @@ print(len(list(i.takewhile(bool, (s.sigtimedwait([40], 0) for _ in i.count()))))
 			if err := wait.Err("the return", func() bool { return s.where(cmd.PID()) != "n2" }); err != nil {
 				t.Fatalf("%v\n%s", err, s.Says(cmd.PID()))
 			}
-			if got, _ := io.ReadAll(out); cmd.Wait() != nil || string(got) != "held\n500\n" {
+			if got, _ := io.ReadAll(out); cmd.Wait() != nil || string(got) != "line\n500\n" {
 				t.Errorf("the process has printed %q\n%s", got, s.Says(cmd.PID()))
 			}
 		})

@@ -240,6 +240,12 @@ def listed_input():
     surprise(lambda: os.listdir("inbox").copy, lambda: write("inbox/new", ""), "[]")
 
 
+def directory_input():
+    os.mkdir("inbox")
+    time.sleep(0.05)
+    surprise(lambda: oct(os.stat("inbox").st_mode & 0o700).__str__, lambda: os.chmod("inbox", 0o500), "0o700")
+
+
 def missing_input():
     surprise(lambda: os.path.exists("QUICK").__bool__, lambda: write("QUICK", ""), "False")
 
