@@ -150,9 +150,14 @@ func (a *away) standing() (image.Refusals, error) {
 func (a *away) callHome(why image.Refusal) {
 	a.h.Log.Info("calling a process home", "process", a.r.id, "where", a.where, "why", why.What, "evidence", why.Evidence)
 	a.calledFor.Store(&why.What)
-	ctx, cancel := context.WithTimeoutCause(a.h.Context, time.Minute, errors.New("its host did not send it home within a minute"))
-	defer cancel()
-	if err := a.h.Recall(ctx, a.r.id, api.CauseComeHome); err != nil {
+	if err := a.recallSoon(api.CauseComeHome); err != nil {
 		a.h.Log.Warn("cannot call a process home", "process", a.r.id, "err", err)
 	}
+}
+
+// recallSoon is Recall with a limit of a minute.
+func (a *away) recallSoon(cause string) error {
+	ctx, cancel := context.WithTimeoutCause(a.h.Context, time.Minute, errors.New("its host did not send it home within a minute"))
+	defer cancel()
+	return a.h.Recall(ctx, a.r.id, cause)
 }

@@ -1,10 +1,6 @@
 package home
 
 import (
-	"context"
-	"errors"
-	"time"
-
 	"mosix/internal/id"
 	"mosix/node/api"
 )
@@ -42,9 +38,7 @@ func (a *away) recallIfWatched() {
 	}
 	a.h.Spawn(func() {
 		defer a.called.Store(false)
-		ctx, cancel := context.WithTimeoutCause(a.h.Context, time.Minute, errors.New("its host did not send it home within a minute"))
-		defer cancel()
-		if err := a.h.Recall(ctx, a.r.id, api.CauseWatched); err != nil {
+		if err := a.recallSoon(api.CauseWatched); err != nil {
 			a.h.Log.Warn("cannot call a watched process home", "process", a.r.id, "err", err)
 			a.h.sleep(askEvery, a.ended)
 		}
