@@ -163,13 +163,12 @@ func (x stopped) jump(to mem.Addr) {
 	_ = x.t.SetRegs(r) // Release reports an error
 }
 
-// callHalted executes the call in sl through ptrace, if the process is stopped and the call
-// writes or seeks in a regular file. The host may have already reported success to the
-// program. So the call must be made before the process can come home. callHalted returns the call's
-// result, or -ERESTARTNOINTR if it has not made the call. The caller holds mu.
+// callHalted executes an owed write or seek through ptrace, if the process is stopped. The host has
+// already reported success to the program. So the call must be made before the process can come home.
+// callHalted returns the call's result, or -ERESTARTNOINTR if it has not made the call. The caller holds mu.
 func (s *Shadow) callHalted(sl *slot, t *tracer.Thread) int64 {
 	moves := sl.Nr == abi.SysWrite || sl.Nr == abi.SysPwrite64 || sl.Nr == abi.SysLseek
-	if !t.Halted || !moves || !s.isRegular(sl.Args[0]) {
+	if !t.Halted || !sl.job.Owed || !moves || !s.isRegular(sl.Args[0]) {
 		return -abi.ERestartNoInt
 	}
 	nr, args := sl.Nr, sl.Args

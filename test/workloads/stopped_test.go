@@ -87,3 +87,26 @@ func TestStopped(t *testing.T) {
 		goes("continued")
 	}
 }
+
+// TestStoppedWritesNothing stops a guest that does nothing but write. Once home shows it as stopped, its file must rest.
+func TestStoppedWritesNothing(t *testing.T) {
+	cluster.Parallel(t)
+	c := cluster.Start(t, lab.Options{Name: "rests", Nodes: 2})
+	out, err := c.Shell("n1", cluster.User1, `cd /tmp; sh -c 'while :; do echo row; done' >rows & job=$!
+trap 'kill -KILL $job' EXIT
+until [ -s rows ]; do :; done
+mosixctl migrate $job n2 >/dev/null || exit
+for round in $(seq 40); do
+	kill -STOP $job
+	until [ "$(ps -o s= -p $job)" = T ]; do :; done
+	was=$(wc -c <rows)
+	sleep 0.03
+	[ "$(wc -c <rows)" = "$was" ] || echo "it has written in round $round"
+	kill -CONT $job
+	while [ "$(wc -c <rows)" = "$was" ]; do :; done
+done
+mosixctl ps -o pid=,where= | awk -v job=$job '$1 == job { print $2 }'`)
+	if err != nil || out != "n2" {
+		t.Errorf("%v: got %q, want only its node", err, out)
+	}
+}
