@@ -173,6 +173,9 @@ func (t *Table) follow(p id.Process) *job {
 		return t.jobs[p]
 	}
 	j := &job{id: p}
+	if line := jobLine(p); len(line) > 0 {
+		j.reaped = reapedAround(line) // children that have ended before cannot be readers
+	}
 	j.files = t.watchLocked(j, openFiles(int(p.PID)))
 	t.jobs[p] = j
 	return j
