@@ -84,8 +84,8 @@ func (rc *reception) answerRelayed(c transport.Conn, q relayed, warrant []byte) 
 	_ = json.NewEncoder(c).Encode(reply)
 }
 
-// accountFor returns the local account as which the user of q, who is on node, may act. Its error is
-// for that user. Root gets the zero Account.
+// accountFor returns the local account that the sender of q on node may use. That user sees
+// its error. Root gets the zero Account.
 func (jc *jobCommands) accountFor(ctx context.Context, node id.Node, warrant []byte, q relayed) (none control.Account, err error) {
 	trust := jc.current().Trust
 	if trust == config.TrustNone || trust == config.TrustAdmitters && !jc.cluster.isAdmitter(node, warrant) {

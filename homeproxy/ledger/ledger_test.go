@@ -216,7 +216,8 @@ func TestTakeoverReturnsToTheCopy(t *testing.T) {
 			}
 		}
 		seen := maps.Clone(h.w.files)
-		if h.w.undo(h.Undo()); !maps.Equal(h.w.files, seen) {
+		h.w.undo(h.Undo())
+		if !maps.Equal(h.w.files, seen) {
 			t.Fatalf("others could read %v, and the takeover leaves %v", seen, h.w.files)
 		}
 		for _, w := range []*world{h.w, atCopy} {

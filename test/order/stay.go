@@ -83,7 +83,8 @@ func (w *world) leave() {
 	y.startHome()
 	h := y.newHost(w.script.Protect)
 	h.halted, y.guest.halted = w.stopped, w.stopped
-	if h.m.Arrive(&first.Process, blocks, until); w.script.Protect {
+	h.m.Arrive(&first.Process, blocks, until)
+	if w.script.Protect {
 		h.m.Protect(&first.Process)
 	}
 	h.m.Begin()

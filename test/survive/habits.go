@@ -19,7 +19,7 @@ import (
 	"mosix/test/wait"
 )
 
-// Habit is an everyday use of a program that late output could break.
+// Habit is an everyday use of a program that depends on when its output appears.
 type Habit struct {
 	Name  string
 	line  string // for bash; job ROLE starts rewriter.c

@@ -129,7 +129,8 @@ func Start(dir *checkpoint.Dir, r *checkpoint.Reader, o Options) (job *Job, err 
 	if f.running != 0 && o.Alone {
 		return nil, fmt.Errorf("the job in %s still runs, as process %d; end that first", dir.Path, f.running)
 	}
-	if f.refusals = append(judge(r.Manifest, o.Force), f.grant.judge(o)...); len(f.refusals) == 0 { // open makes missing files
+	f.refusals = append(judge(r.Manifest, o.Force), f.grant.judge(o)...)
+	if len(f.refusals) == 0 { // open makes missing files
 		if err = f.openScratch(); err == nil {
 			err = f.open()
 		}
