@@ -122,10 +122,13 @@ func TestTakeoverReservesGrowth(t *testing.T) {
 		return err == nil && p.RSSBytes > 150e6
 	})
 	must(t, s.PowerOff("n2"))
-	wait.For(t, "the warning", func() bool {
+	err = wait.Err("the warning", func() bool {
 		log, _ := s.AgentLog("n1")
 		return strings.Contains(log, "and waits until n1 has")
 	})
+	if err != nil {
+		t.Fatalf("%v\n%s", err, s.Says(job.PID()))
+	}
 	endHog()
 	wait.For(t, "the takeover", func() bool { return s.where(job.PID()) == "n1" })
 	wantLetters(t, job, out, "150000000")
