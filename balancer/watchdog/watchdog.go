@@ -41,7 +41,7 @@ type Reader struct {
 	Args  []string // only for ps
 	Lists bool     // it has read the same file of PID 1, so it reads all processes
 	// Reaped is set for a reader that has ended, if a supervisor of the job or a child of one has
-	// waited for a process lately. That process may have been the reader.
+	// recently waited for a process. That process may have been the reader.
 	Reaped bool
 }
 

@@ -148,7 +148,7 @@ func (t *Table) FollowLeaving(p id.Process) {
 	}
 }
 
-// FollowOnly follows the processes ps. It forgets all others, unless they were watched lately.
+// FollowOnly follows the processes ps. It forgets all others, unless they were recently watched.
 func (t *Table) FollowOnly(ps []id.Process) {
 	wanted := map[*job]bool{}
 	for _, p := range ps {

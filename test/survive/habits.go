@@ -186,7 +186,7 @@ func (sc *scene) page() error {
 			return err
 		}
 	}
-	time.Sleep(6 * time.Second) // the job fills the pipe meanwhile
+	time.Sleep(6 * time.Second) // lets the job fill the pipe
 	_, err := sc.in.WriteString("q")
 	_, _ = io.Copy(io.Discard, sc.out) // a terminal ends with EIO
 	return err
